@@ -92,7 +92,7 @@ type Options struct {
 
 	Observe      func(*health.Node)                    // adds the facts of further components, without I/O; may be nil
 	TestDatabase func(context.Context) health.Database // nil unless the control database is a server
-	Starts       func() string                         // returns the marks in the claim under which the node runs; may be nil
+	Starts       func() string                         // returns the marks of the node's claim; may be nil
 
 	// Bind opens a listener on host:port. Nil listens on TCP.
 	Bind func(ctx context.Context, address string) (net.Listener, error)

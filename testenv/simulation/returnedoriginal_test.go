@@ -74,3 +74,28 @@ func TestOriginalDisksJoinNoBackupOfTheRestoredCluster(t *testing.T) {
 		f.wantBoth("first", "other")
 	})
 }
+
+// The database has higher stamps than the disks, and every mark that they know.
+func TestOriginalDisksAreLateReplicasOfTheRestoredCluster(t *testing.T) {
+	cluster.play(t, func(w *world) {
+		var original stores
+		f := w.restoreTogether(func(f *fork, _ *stores) {
+			w.produce(f.wal, "own")
+			w.awaitCopies("own", w.machines...)
+			w.stopNodes(w.machines...)
+			original = w.stores().clone()
+			w.startNodes(w.machines...)
+		})
+		w.startNodes(w.machines...)
+		w.produce(f.wal, "other", "another")
+		w.sleep(5 * time.Minute)
+		restored := w.stores().clone()
+		original.bucket, original.database = restored.bucket, restored.database
+		w.rollBackAllBut(nil, original)
+		w.startNodes(w.machines...)
+		w.wantValues(f.wal, "first", "other", "another")
+		for _, m := range w.machines {
+			w.await("the copy on "+m.name, func() bool { return m.shows("logs-set-aside") && m.stores("own") })
+		}
+	})
+}

@@ -35,6 +35,12 @@ func (c Claim) missesStartOf(d Disk) bool {
 	return d.Claim != nil && c.marks().Miss(d.Claim.Marks, c.Since)
 }
 
+// isBehind reports whether the database has returned to a state from before one that a directory has seen. A rebuild
+// is not judged by its mark, since the disks continue it.
+func (c Claim) isBehind(d Disk) bool {
+	return c.missesStartOf(d) || d.ranUnder(c) && c.marks().BeganBehind(d.Claim)
+}
+
 // CheckHistory returns an error if a directory has diverged from the cluster's bucket.
 func (s Inspection) CheckHistory(ctx context.Context, b remote.Bucket, disk Disk) error {
 	_, err := s.nextClaim(ctx, b, disk)

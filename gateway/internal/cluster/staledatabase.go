@@ -40,8 +40,8 @@ func (s *State) lastStamp(n Node) int64 { return max(n.Stamp, s.Removed[n.ID]) }
 func (s *State) examine(disk Disk, previous Node) (_ Witness, rolledBack bool) {
 	w, last := disk.Witness, s.lastStamp(previous)
 	dropped := previous.Disk != "" && last == 0 // by a release that has no stamps
-	// The stamps of another history can be higher, if this directory was restored too and has then run for less time.
-	behind := last < w.Recorded && !dropped || s.Claim.missesStartOf(disk)
+	// The stamps of another history can be higher, if a copy of this directory has run in it for longer.
+	behind := last < w.Recorded && !dropped || s.Claim.isBehind(disk)
 	// Recorded lags by up to a lease, but a database that has not restarted has lost nothing.
 	unseen := w.Recorded > 0 && !w.Stopped && w.Incarnation != s.Verified
 	if behind || unseen {

@@ -198,18 +198,29 @@ func (all Marks) Since(own Progress, copied Marks, reached Progress) Order {
 	}
 	// The copy has had a start of its own and has written since, while this history has gone on without that start. A
 	// history can also have failed to record a mark, so this is no proof.
-	unseen := copied.list[copied.lastIn(all)+1:]
-	i := slices.IndexFunc(unseen, mark.isMeasured)
-	if i >= 0 && unseen[i].lacked(reached) && (common+1 < len(all.list) || unseen[i].lacked(own)) {
+	if next := copied.firstAfter(all); next.lacked(reached) && (common+1 < len(all.list) || next.lacked(own)) {
 		return Forgotten
 	}
 	return Same
 }
 
+// firstAfter returns the first measured mark that follows those of another list, or a zero one.
+func (all Marks) firstAfter(other Marks) mark {
+	later := all.list[all.lastIn(other)+1:]
+	if i := slices.IndexFunc(later, mark.isMeasured); i >= 0 {
+		return later[i]
+	}
+	return mark{}
+}
+
+// BeganBehind reports whether the first start that a directory has not seen lacked commits that it has.
+func (all Marks) BeganBehind(seen *Claim) bool {
+	return all.lastIn(seen.Marks) >= 0 && all.firstAfter(seen.Marks).lacked(seen.Reached)
+}
+
 // IsStarting reports whether starts have followed a copy, and none of them has recorded its progress.
 func (all Marks) IsStarting(copied Marks) bool {
-	later := all.list[all.lastIn(copied)+1:]
-	return len(later) > 0 && !slices.ContainsFunc(later, mark.isMeasured)
+	return all.lastIn(copied)+1 < len(all.list) && !all.firstAfter(copied).isMeasured()
 }
 
 // Miss reports whether the marks of a cluster's database lack the last one that a directory has seen, although they
