@@ -11,7 +11,6 @@ import (
 
 	admin "github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
@@ -19,7 +18,7 @@ import (
 // lateEviction selects a variant of evictThenRollBack.
 type lateEviction struct {
 	emptied   bool // late has also evicted "third", and "discarded" at offset 3
-	unnoticed bool // its stamps miss the rollback
+	unnoticed bool // its stamps and its recorded commits miss the rollback
 	shared    bool // c is the first replica, and is as late
 }
 
@@ -48,8 +47,7 @@ func (w *world) evictThenRollBack(configs settings, e lateEviction, late, b, c *
 	roll()
 	write("third")
 	w.sleep(lease) // for the replicas
-	identity := late.config().DataDir + "/node-identity"
-	stamps := checked(fsys.ReadFile(late.currentDisk(), identity))(w)
+	revertWitness := w.saveWitness(late)
 	older, start, keep := w.stores().clone(), tiers.Offset(2), "1" // which keeps the active segment
 	// After a pass of the cleaner, late would evict that one too.
 	if configs["cleanup.policy"] == "compact" {
@@ -71,7 +69,7 @@ func (w *world) evictThenRollBack(configs settings, e lateEviction, late, b, c *
 	w.rollBackAllBut(late, older)
 	w.restoreDatabase(older.database)
 	if e.unnoticed {
-		w.must(fsys.WriteFileAtomic(late.currentDisk(), identity, stamps, 0o600))
+		revertWitness()
 	}
 	return p
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control/model"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -31,6 +32,20 @@ func (w *world) rollBackAllBut(survivor *machine, older stores) {
 	}
 	w.bucket = older.bucket
 	w.database.Store(older.database)
+}
+
+// saveWitness returns a function that reverts the files which show a rollback to a node, as if they had lagged.
+func (w *world) saveWitness(m *machine) (revert func()) {
+	saved := map[string][]byte{}
+	for _, name := range []string{"node-identity", "claim-history"} {
+		path := m.config().DataDir + "/" + name
+		saved[path] = checked(fsys.ReadFile(m.currentDisk(), path))(w)
+	}
+	return func() {
+		for path, content := range saved {
+			w.must(fsys.WriteFileAtomic(m.currentDisk(), path, content, 0o600))
+		}
+	}
 }
 
 func (m *machine) shows(code string) bool {

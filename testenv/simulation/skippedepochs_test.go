@@ -13,7 +13,6 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/model"
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
@@ -212,13 +211,13 @@ func TestSkippedEpochsHideNoReplicaThatALostMoveHasCreated(t *testing.T) {
 		p := w.createOn("t", nil, a, b)
 		w.sleep(lease) // for the replicas
 		older := w.stores().clone()
-		stamps := checked(fsys.ReadFile(c.currentDisk(), c.config().DataDir+"/node-identity"))(w)
+		revertWitness := w.saveWitness(c)
 		w.electUpTo(p, p.row().Epoch+20, a, b)
 		w.must(a.reassign(p, c.id))
 		w.awaitRow("the move", p, func(row control.Partition) bool { return row.Placement.IsZero() })
 		w.produce(p, "the only copy")
 		w.rollBackAllBut(c, older)
-		w.must(fsys.WriteFileAtomic(c.currentDisk(), c.config().DataDir+"/node-identity", stamps, 0o600)) // they lag
+		revertWitness()
 		w.restoreDatabase(older.database)
 		w.startNodes(a, b, c)
 		w.requireNoCertainRollback(c)
