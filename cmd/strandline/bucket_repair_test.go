@@ -2,6 +2,10 @@ package main
 
 import (
 	"errors"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	neturl "net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -140,4 +144,29 @@ func TestRepairReportsOnlyWhatBecameReadable(t *testing.T) {
 	if want := []importer.Range{{Start: 12, End: 60}, {Start: 70, End: 100}}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
+}
+
+// The node lacks the route that shows its history, as one of release 0.6.0 does.
+func TestRepairRestoresADataSetOnlyFromATrustedBackup(t *testing.T) {
+	s, keys := newShell(t), filepath.Join(t.TempDir(), "keys")
+	if err := os.WriteFile(keys, []byte("k\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s.must("policy", "dataset", "push", "gone", keys)
+	s.must("topic", "create", "filtered", "--set", "cleanup.policy=compact",
+		"--set", "strandline.compaction.rules=- drop: listed(key)", "--set", "strandline.compaction.policy.dataset=gone")
+	from := s.backUp(t)
+	if err := s.bucket.Delete(t.Context(), s.bucket.Keys("datasets/")...); err != nil {
+		t.Fatal(err)
+	}
+	routes := http.NewServeMux()
+	routes.Handle("/v1/starts", http.NotFoundHandler())
+	routes.Handle("/", httputil.NewSingleHostReverseProxy(&neturl.URL{Scheme: "http", Host: s.admin}))
+	older := httptest.NewServer(routes)
+	defer older.Close()
+	s.admin = older.Listener.Addr().String()
+
+	s.rejected(1, "repeat with --trust-backup", "bucket", "copy", from, "--repair")
+	s.rejected(2, "--trust-backup needs --repair", "bucket", "copy", from, "--trust-backup")
+	s.shows("dataset=gone@1: restored from the backup", "bucket", "copy", from, "--repair", "--trust-backup")
 }
