@@ -219,7 +219,7 @@ func (n *Node) checkNewest(ctx context.Context, unclean bool) error {
 		return advice.Recover(tiers.E(tiers.Conflict, "start", n.c.DataDir,
 			"the bucket %s (%s) and %s (%s) each lack changes of the other: `strandline recover` shows how to keep "+
 				"either", n.bucket, age.First[0], ControlFile, age.Second[0]))
-	case compare.Unknown: // the start writes a new snapshot, which is how such damage is repaired
+	case compare.Unknown, compare.Forgotten: // the start writes a new snapshot, which is how such damage is repaired
 		n.d.Log.Warn("starting without proof that the bucket and the control database match", "cause", age.Why())
 		n.uncompared = age.Why()
 	case compare.Same:

@@ -79,12 +79,14 @@ func (s *Survey) bucketFinding() Finding {
 	f := copyFinding("bucket", s.Bucket, s.bucket)
 	reasons := slices.Concat(s.bucket.age.First, s.copies.First)
 	if len(reasons) > 0 && (f.State == "intact" || f.Detail == lostClaimDetail) {
-		f.State, f.Detail = "older", reasons[0]
+		f.Detail = reasons[0]
 		switch s.copies.Order {
 		case compare.Diverged:
 			f.State = "diverged"
 		case compare.Forgotten:
 			f.State = "unknown"
+		default:
+			f.State = "older"
 		}
 	}
 	return f

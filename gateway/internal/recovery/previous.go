@@ -156,7 +156,7 @@ func (p Previous) Compare(ctx context.Context, b remote.Bucket, o *rebuild.Optio
 	switch r.Order {
 	case compare.Older, compare.Diverged:
 		o.RolledBack = r.Why()
-	case compare.Unknown:
+	case compare.Unknown, compare.Forgotten:
 		o.Uncompared = r.Why()
 	case compare.Same, compare.Newer: // the bucket is the newest source
 	}
