@@ -392,6 +392,12 @@ func (s *lossStory) repairPartition(p *lossPartition) error {
 	}
 	found, err := s.verifyPartition(p, false)
 	name := tiers.TopicPartition{Topic: p.topic.name, Partition: p.index}
-	_, failures := s.newRepair().Segments(s.ctx, name, found.Unreadable, func(string) {})
+	repair := s.newRepair()
+	_, failures := repair.Segments(s.ctx, name, found.Unreadable, func(string) {})
+	if containing(failures, "repeat with --trust-backup") == nil { // the losses of a story precede its recovery
+		repair.Trusted = true
+		found, err = s.verifyPartition(p, false)
+		_, failures = repair.Segments(s.ctx, name, found.Unreadable, func(string) {})
+	}
 	return errors.Join(append(failures, err)...)
 }
