@@ -19,7 +19,7 @@ import (
 const (
 	// maxSilence is how long a replica may send nothing of a page.
 	maxSilence = time.Minute
-	// A request is repeated during an election, or while the partition is being verified.
+	// A request is repeated during an election or a start, or while the partition is being verified.
 	attempts   = 5
 	retryAfter = time.Second
 )
@@ -73,14 +73,20 @@ func (s *Service) ReadReplica(
 	ctx, cancel := stall.After(ctx, maxSilence)
 	defer cancel()
 	request := readRequest{id.ID, id.Gen, want}
+	var starting bool // it can also be ready, since this node learns that a moment later
+	isTransient := func(err error) bool {
+		offline := tiers.KindOf(err) == tiers.NotLeader
+		starting = starting || offline && s.runs(node)
+		return offline && starting || tiers.KindOf(err) == tiers.Conflict
+	}
 	page, err := s.read.Call(ctx, node, request)
-	for n := 1; tiers.KindOf(err) == tiers.Conflict && n < attempts && pause.For(ctx, retryAfter); n++ {
+	for n := 1; isTransient(err) && n < attempts && pause.For(ctx, retryAfter); n++ {
 		page, err = s.read.Call(ctx, node, request)
 	}
 	switch kind := tiers.KindOf(err); {
 	case err == nil:
 		return page, nil
-	case kind == tiers.NotLeader && s.runs(node):
+	case kind == tiers.NotLeader && starting:
 		err = errStarting
 	case kind == tiers.NotLeader || kind == tiers.StorageFailed:
 		return partition.DiskPage{Offline: true, Withheld: kind == tiers.StorageFailed}, nil
