@@ -38,3 +38,16 @@ func (s *state) yieldFrom(at tiers.Offset) (err error) {
 	}
 	return nil
 }
+
+// saveDiverged keeps a copy of the records that the replica check removes from a sealed log, if that follows no leader.
+// As in yieldFrom, they can have been acknowledged in a history that a recovery has not continued.
+func (s *state) saveDiverged(o opening, at tiers.Offset) error {
+	end := s.local.LogEnd()
+	if at >= end || !o.deps.Unelected && !s.id.alone() {
+		return nil
+	}
+	if err := s.saveFrom(max(at, s.local.LocalLogStart())); err != nil {
+		return tiers.E(tiers.StorageFailed, "open", s.place, "set aside the records from offset %d: %w", at, err)
+	}
+	return nil
+}
