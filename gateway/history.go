@@ -9,7 +9,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/pause"
 )
 
-// historyInterval is how far a data directory's claim can lag behind the node's commits.
+// historyInterval is how far a data directory's claim can lag behind the node.
 const historyInterval = 10 * time.Second
 
 // seenClaim returns the claim under which the node runs, or nil.
@@ -28,24 +28,24 @@ func (n *Node) marks() string {
 	return ""
 }
 
-// keepHistory keeps the data directory's claim up to date until the node stops. Its commits show that the node has gone
+// keepHistory keeps the data directory's claim up to date until the node stops. Its time shows that the node has gone
 // on from a state that was restored elsewhere (N14). In a cluster, other nodes add marks after this one has joined.
 func (n *Node) keepHistory(ctx context.Context) error {
 	// An empty mount point must not get the file.
 	mounted := n.c.DataDir + "/" + map[bool]string{false: StartsFile, true: identityFile}[n.member != nil]
 	var stored string
 	var failing bool
+	var ran int64
 	store := func() {
-		var commits int64
-		if w := n.broker.WAL(); w != nil { // first, because a start can follow it
-			commits = w.Progress().Published
-		}
 		seen := n.seenClaim()
 		if seen == nil {
 			return
 		}
 		claim := *seen
-		claim.Reached = compare.Progress{Commits: commits}
+		if n.member == nil { // a cluster's is the database's
+			ran = max(ran, claim.Reached.Ran, n.d.Now().UnixMilli())
+			claim.Reached.Ran = ran
+		}
 		if claim.String() == stored {
 			return
 		}

@@ -39,6 +39,9 @@ func (n *Node) takeClaim(ctx context.Context) error {
 			return err
 		}
 		own, _ := recovery.ReadHistory(n.d.FS, n.c.DataDir) // a corrupt file remembers as little as a missing one
+		if own != nil {
+			began.Ran = own.Reached.Ran
+		}
 		o.Began, o.Remembered = &began, own
 	}
 	if n.d.Store == nil {
@@ -64,6 +67,7 @@ func (n *Node) takeClaim(ctx context.Context) error {
 	n.claim = claim
 	if n.d.Store == nil {
 		n.taken = claim.History()
+		n.taken.Reached.Ran = max(o.Began.Ran, n.d.Now().UnixMilli())
 	}
 	n.onStop("release the bucket claim", n.releaseClaim)
 	n.startHeartbeat(ctx)

@@ -94,6 +94,12 @@ type History struct {
 	Note func(string)
 }
 
+// SuspectLogs are the local logs whose offsets the bucket may have assigned to other records.
+type SuspectLogs struct {
+	Replaced []tiers.PartitionID // are set aside
+	Doubted  []tiers.PartitionID // are compared with the bucket when they open
+}
+
 // checkHistory passes what the read-only pass has found to Options.CheckHistory.
 func (r *run) checkHistory(ctx context.Context, holder *control.ClaimRecord) (err error) {
 	if r.opts.CheckHistory == nil {
@@ -106,7 +112,7 @@ func (r *run) checkHistory(ctx context.Context, holder *control.ClaimRecord) (er
 			return unavailable(r.bucket, err)
 		}
 	}
-	r.replaced, err = r.opts.CheckHistory(ctx, found)
+	r.suspects, err = r.opts.CheckHistory(ctx, found)
 	return err
 }
 

@@ -75,8 +75,8 @@ type Options struct {
 	// Disk is the evidence of those logs.
 	Disk compare.Store
 	// CheckHistory, if set, reviews the bucket's claim and the read-only pass. It can refuse a history from which those
-	// logs have diverged, or return the ones that the caller sets aside.
-	CheckHistory func(context.Context, History) ([]tiers.PartitionID, error)
+	// logs have diverged, or return the ones that the caller must not keep as they are.
+	CheckHistory func(context.Context, History) (SuspectLogs, error)
 	// Remembered is as in control.ClaimOptions.
 	Remembered *compare.Claim
 	// RolledBack, if set, is why the bucket is older than the control database that InPlace replaces.
@@ -116,12 +116,12 @@ type Inspection struct{ run run }
 // receiver may be nil.
 func (in *Inspection) SurvivorContinues() bool { return in != nil && in.run.survivorContinues }
 
-// Replaced returns the result of Options.CheckHistory. The receiver may be nil.
-func (in *Inspection) Replaced() []tiers.PartitionID {
+// Suspects returns the result of Options.CheckHistory. The receiver may be nil.
+func (in *Inspection) Suspects() SuspectLogs {
 	if in == nil {
-		return nil
+		return SuspectLogs{}
 	}
-	return in.run.replaced
+	return in.run.suspects
 }
 
 // Inspect reads the bucket without writing to it, and returns the error with which Run would refuse it.
@@ -143,7 +143,7 @@ func (r *run) finish(err error) (Report, error) {
 	r.restoreCollector()
 	rep := r.report
 	rep.Notes = append(rep.Notes, r.historyNotes...)
-	rep.noteReplaced(r.replaced)
+	rep.noteSuspects(r.suspects)
 	rep.Seconds = r.opts.Now().Sub(r.began).Seconds()
 	rep.Lists, rep.Gets, rep.Stats = r.bucket.lists.Load(), r.bucket.gets.Load(), r.bucket.stats.Load()
 	return rep, err
@@ -151,8 +151,8 @@ func (r *run) finish(err error) (Report, error) {
 
 // run is one rebuild in progress. Its fields belong to the goroutine of Run.
 type run struct {
-	replaced     []tiers.PartitionID // see Inspection.Replaced
-	historyNotes []string            // see History.Note
+	suspects     SuspectLogs // see Inspection.Suspects
+	historyNotes []string    // see History.Note
 
 	bucket *counted
 	opts   Options

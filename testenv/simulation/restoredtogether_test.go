@@ -256,6 +256,21 @@ func TestBackupKeepsItsRoundOnceRestoredStoresHaveGoneOn(t *testing.T) {
 	})
 }
 
+// The operator was wrong to delete the evidence.
+func TestRestoredNodeWithoutItsClaimServesOneHistory(t *testing.T) {
+	singleNode.play(t, func(w *world) {
+		f, m := w.restoreTogether(writeOthers), w.machines[0]
+		w.startNodes(m)
+		w.produce(f.wal, "own")
+		w.awaitCopies("own", m)
+		w.loseDatabase(memory.New())
+		w.forgetClaim(m)
+		f.recoverAndStart(f.newer)
+		w.wantValues(f.wal, "first", "other", "another")
+		w.require(m.shows("logs-set-aside") && m.stores("own"), "the node has no copy of its own record")
+	})
+}
+
 func TestRecoveryReportsThatADivergenceIsUnknown(t *testing.T) {
 	eachSize(t, func(t *testing.T, size *deployment) {
 		t.Helper()

@@ -7,7 +7,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/importer"
+	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
@@ -21,7 +24,7 @@ func (w *world) returnToOriginal() (f *fork, restored *memory.Bucket) {
 			w.must(w.machines[0].configure(f.classic, settings{"retention.ms": fmt.Sprint(999_999_999 + i)}))
 			w.must(w.machines[0].broker().Snapshot(w.ctx))
 		}
-		w.sleep(15 * time.Second) // for the disks to record their commits
+		w.sleep(15 * time.Second) // for the disks to record that they have run
 		original = w.stores().clone()
 	})
 	w.startNodes(w.machines...)
@@ -75,27 +78,151 @@ func TestOriginalDisksJoinNoBackupOfTheRestoredCluster(t *testing.T) {
 	})
 }
 
-// The database has higher stamps than the disks, and every mark that they know.
-func TestOriginalDisksAreLateReplicasOfTheRestoredCluster(t *testing.T) {
-	cluster.play(t, func(w *world) {
-		var original stores
-		f := w.restoreTogether(func(f *fork, _ *stores) {
-			w.produce(f.wal, "own")
-			w.awaitCopies("own", w.machines...)
-			w.stopNodes(w.machines...)
-			original = w.stores().clone()
-			w.startNodes(w.machines...)
+// ownWrites each add "own" to one partition.
+var ownWrites = map[string]func(f *fork){
+	"on the disks": func(f *fork) { f.produce(f.classic, "own") },
+	"upload": func(f *fork) {
+		f.produce(f.classic, "own")
+		f.uploadAll(f.classic, 2)
+	},
+	"commit": func(f *fork) { f.produce(f.wal, "own") },
+}
+
+// returnAfter is returnToOriginal for an original that has crashed some time after a write. The restored machine has
+// run continued.
+func (w *world) returnAfter(write func(*fork), ran time.Duration, continued func(*fork)) (_ *fork, _ *memory.Bucket) {
+	var original stores
+	f := w.restoreTogether(func(f *fork, _ *stores) {
+		write(f)
+		w.awaitCopies("own", w.machines...)
+		w.sleep(ran)
+		original = w.stores().clone()
+	})
+	w.startNodes(w.machines...)
+	continued(f)
+	restored := w.round()
+	w.rollBackAllBut(nil, original)
+	w.sleep(2 * lease)
+	return f, restored
+}
+
+func uploadOther(f *fork) { f.upload("other", 2) }
+
+func eachOwnWrite(t *testing.T, test func(w *world, name string, write func(*fork))) {
+	t.Helper()
+	eachSize(t, func(t *testing.T, size *deployment) {
+		t.Helper()
+		for name, write := range ownWrites {
+			t.Run(name, func(t *testing.T) { size.play(t, func(w *world) { test(w, name, write) }) })
+		}
+	})
+}
+
+func TestOriginalThatHasRunOnIsKeptApartWhateverItWrote(t *testing.T) {
+	eachOwnWrite(t, func(w *world, name string, write func(*fork)) {
+		f, restored := w.returnAfter(write, 15*time.Second, uploadOther)
+		live, store := w.bucket, map[bool]string{true: "the data directory", false: "the control database"}[w.single()]
+		w.rejected(f.refusalFor(live, restored), "the recorded starts do not show")
+		w.must(containing(f.refusalFor(memory.New(), restored), forgottenRefusal, store))
+		w.dropDatabase()
+		w.must(containing(f.refusalFor(memory.New(), restored), forgottenRefusal, "the data directory"))
+
+		w.bucket = live
+		f.recoverAndStart(nil)
+		w.wantValues(map[bool]*partition{false: f.classic, true: f.wal}[name == "commit"], "first", "own")
+	})
+}
+
+func TestOriginalBucketIsKeptApartByItsUploads(t *testing.T) {
+	eachSize(t, func(t *testing.T, size *deployment) {
+		t.Helper()
+		size.play(t, func(w *world) {
+			f, restored := w.returnAfter(ownWrites["upload"], 0, uploadOther)
+			w.dropDatabase()
+			w.wipeNodes(w.machines...)
+			w.rejected(f.refusalFor(w.bucket, restored), twoHistories)
 		})
+	})
+}
+
+// The disks have not recorded that they went on, so only their records show it.
+func TestOriginalThatCrashedAtOnceSetsItsRecordsAside(t *testing.T) {
+	eachOwnWrite(t, func(w *world, _ string, write func(*fork)) {
+		f, restored := w.returnAfter(write, 0, uploadOther)
+		w.bucket = memory.New()
+		w.dropDatabase()
+		plan := w.applyRecover(recoverOn(w.machines[0], restored))
+		w.must(containing(plan.Notes, map[bool]string{true: "that log is set aside", false: "aside"}[w.single()]))
+		w.own.setLost(false)
 		w.startNodes(w.machines...)
-		w.produce(f.wal, "other", "another")
-		w.sleep(5 * time.Minute)
-		restored := w.stores().clone()
-		original.bucket, original.database = restored.bucket, restored.database
-		w.rollBackAllBut(nil, original)
-		w.startNodes(w.machines...)
-		w.wantValues(f.wal, "first", "other", "another")
+		f.wantBoth("first", "other")
 		for _, m := range w.machines {
 			w.await("the copy on "+m.name, func() bool { return m.shows("logs-set-aside") && m.stores("own") })
 		}
 	})
+}
+
+func TestOriginalThatCrashedAtOnceKeepsACopyBesideASwitch(t *testing.T) {
+	eachSize(t, func(t *testing.T, size *deployment) {
+		t.Helper()
+		size.play(t, func(w *world) {
+			f, restored := w.returnAfter(ownWrites["on the disks"], 0, func(f *fork) {
+				w.retry("the switch", func() error { // it needs all replicas in sync
+					return w.machines[0].broker().Switch(w.ctx, "classic", broker.SwitchOptions{})
+				})
+				w.awaitEqual("the phase", func() any { return f.classic.row().Seal.Phase }, seal.Phase2)
+				uploadOther(f)
+			})
+			w.bucket = memory.New()
+			w.dropDatabase()
+			f.recoverAndStart(restored)
+			f.wantBoth("first", "other")
+			for _, m := range w.machines {
+				w.await("the copy on "+m.name, func() bool { return m.shows("logs-set-aside") && m.stores("own") })
+			}
+		})
+	})
+}
+
+func TestRebuildInPlaceComparesTheLogsOfAnOriginal(t *testing.T) {
+	singleNode.play(t, func(w *world) {
+		f, restored := w.returnAfter(ownWrites["commit"], 0, uploadOther)
+		m := w.machines[0]
+		w.bucket = restored
+		w.dropDatabase()
+		deps := gateway.RebuildDeps{InPlace: true, Promote: true, TakeOver: true, FS: m.currentDisk(), Bucket: restored}
+		w.must(containing(checked(gateway.Rebuild(w.ctx, m.config(), deps))(w).Notes, "that log is set aside"))
+		w.own.setLost(false)
+		w.startNodes(m)
+		f.wantBoth("first", "other")
+		w.wantSetAside(m, "own")
+	})
+}
+
+// The database has a higher stamp than the disk, and every mark that it knows.
+func TestOriginalDisksAreLateReplicasOfTheRestoredCluster(t *testing.T) {
+	for _, name := range []string{"on the disks", "commit"} {
+		t.Run(name, func(t *testing.T) {
+			cluster.play(t, func(w *world) {
+				var original stores
+				f := w.restoreTogether(func(f *fork, _ *stores) {
+					ownWrites[name](f)
+					w.awaitCopies("own", w.machines...)
+					w.sleep(lease)
+					w.stopNodes(w.machines...)
+					original = w.stores().clone()
+					w.startNodes(w.machines...)
+				})
+				w.startNodes(w.machines...)
+				f.upload("other", 2)
+				w.sleep(5 * time.Minute)
+				restored := w.stores().clone()
+				restored.disks[2] = original.disks[2]
+				w.rollBackAllBut(nil, restored)
+				w.startNodes(w.machines...)
+				f.wantBoth("first", "other")
+				w.wantSetAside(w.machines[2], "own")
+			})
+		})
+	}
 }

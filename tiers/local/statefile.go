@@ -80,6 +80,11 @@ func ReadContinuationCheckpoint(files fsys.FS, dir string, gen tiers.HistoryGen,
 	return logDir{fs: files, dir: genDir(dir, gen)}.readContinuation(v)
 }
 
+// WriteContinuationCheckpoint is Log.SetContinuationCheckpoint for such a history.
+func WriteContinuationCheckpoint(files fsys.FS, dir string, gen tiers.HistoryGen, v any) error {
+	return logDir{fs: files, dir: genDir(dir, gen)}.writeState(continuationFile, v)
+}
+
 func (f logDir) readContinuation(v any) error {
 	if err := f.readState(continuationFile, v); !isNotExist(err) && !errors.Is(err, errStateFile) {
 		return err

@@ -18,6 +18,7 @@ import (
 	"slices"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/internal/cleaner"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
@@ -45,7 +46,8 @@ type continuationState struct {
 	// commits until compareWithWAL has seen them.
 	Ahead  bool         `json:"ahead,omitempty"`
 	WALEnd tiers.Offset `json:"wal_end,omitempty"`
-	// Kept means that the WAL has continued after another replica's log, with which this one is not compared yet.
+	// Kept means that the WAL has continued after another replica's log, or may have (see DoubtLog). This one is not
+	// compared with it yet.
 	Kept bool `json:"kept,omitempty"`
 
 	Compared int64 `json:"compared,omitempty"` // the last Rollbacks.Possible whose verdict is final
@@ -63,18 +65,29 @@ type continuationState struct {
 	Unproven tiers.Offset `json:"unproven,omitempty"`
 }
 
+// DoubtLog makes a history in a partition's directory, which must not be open, compare its object-first records with
+// the bucket before it serves them. If they differ, it is set aside.
+func DoubtLog(files fsys.FS, dir string, gen tiers.HistoryGen) error {
+	var c continuationState
+	if err := local.ReadContinuationCheckpoint(files, dir, gen, &c); err != nil || c.Kept {
+		return err
+	}
+	c.Kept = true
+	return local.WriteContinuationCheckpoint(files, dir, gen, c)
+}
+
 // applyContinuations sets aside the local records whose offsets were assigned again. It returns the offset of the
 // last continuation, or 0.
 func (s *state) applyContinuations(o opening) (last tiers.Offset, _ error) {
-	if o.deps.Continuations == nil {
-		return 0, nil
+	if err := s.local.ContinuationCheckpoint(&s.continued); err != nil {
+		return 0, err
+	}
+	if o.deps.Continuations == nil { // a single node has none
+		return 0, s.compareObjectFirstPart(o)
 	}
 	all, err := o.deps.Continuations.Continuations(o.ctx, s.id)
 	if err != nil {
 		return 0, tiers.E(tiers.Other, "", "", "read where the log continues: %w", err)
-	}
-	if err := s.local.ContinuationCheckpoint(&s.continued); err != nil {
-		return 0, err
 	}
 	for _, c := range all {
 		last = c.At

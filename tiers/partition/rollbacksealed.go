@@ -18,15 +18,11 @@ func (s *state) compareClassicPart(o opening) error {
 	if s.id.alone() {
 		return nil
 	}
-	var err error
-	if o.deps.Continuations == nil { // otherwise applyContinuations has read it, and may have failed to write a change
-		err = s.local.ContinuationCheckpoint(&s.continued)
-	}
 	// A log without the seal's epoch may have missed the switch, and needs the proof that a follower would have sought.
 	certain := s.continued.Followed < o.deps.Rollbacks.Certain || s.continued.Later ||
 		s.continued.Followed < o.deps.Rollbacks.Unskipped && s.local.Lineage().Last() != s.id.Seal.Epoch
-	if err != nil || !certain && s.continued.Classic >= o.deps.Rollbacks.Possible {
-		return err
+	if !certain && s.continued.Classic >= o.deps.Rollbacks.Possible {
+		return nil
 	}
 	own := seal.Replica{
 		Lineage: s.local.Lineage(), LogStart: max(s.local.LogStart(), s.wal.start), LogEnd: s.local.LogEnd(),
@@ -38,6 +34,7 @@ func (s *state) compareClassicPart(o opening) error {
 	case !certain:
 		return nil
 	case missed:
+		var err error
 		if agreed, settled, err = s.checkClassicEnd(o, agreed); err != nil {
 			return err
 		}

@@ -25,7 +25,17 @@ func (c Claim) Remembered() *compare.Claim {
 	if c.Generation == 0 {
 		return nil
 	}
-	return cmp.Or(compare.ParseClaim(c.History), &compare.Claim{Holder: compare.NewHolder(c.Generation, c.Instance)})
+	claim := cmp.Or(compare.ParseClaim(c.History), &compare.Claim{Holder: compare.NewHolder(c.Generation, c.Instance)})
+	claim.Reached.Ran = c.Ran
+	return claim
+}
+
+// noteRunning advances Claim.Ran, except while a node is starting. A store that has seen a later time than a mark
+// has therefore seen that mark too, unless it is of another history.
+func (s *State) noteRunning() {
+	if !slices.ContainsFunc(s.Nodes, func(n Node) bool { return s.leased(&n) && n.Status == Offline }) {
+		s.Claim.Ran = max(s.Claim.Ran, s.record.Now.UnixMilli())
+	}
 }
 
 func (c Claim) marks() compare.Marks { return compare.ParseMarks(c.History) }
@@ -38,7 +48,7 @@ func (c Claim) missesStartOf(d Disk) bool {
 // isBehind reports whether the database has returned to a state from before one that a directory has seen. A rebuild
 // is not judged by its mark, since the disks continue it.
 func (c Claim) isBehind(d Disk) bool {
-	return c.missesStartOf(d) || d.ranUnder(c) && c.marks().BeganBehind(d.Claim)
+	return c.missesStartOf(d) || d.ranUnder(c) && c.marks().BeganBehind(d.Claim.Marks, d.Claim.Reached)
 }
 
 // CheckHistory returns an error if a directory has diverged from the cluster's bucket.
@@ -112,7 +122,7 @@ func (m *Member) recordStart(ctx context.Context) error {
 	if s, err = m.insist(ctx, func(*State) error { return nil }); err != nil { // another node may have published since
 		return err
 	}
-	began.Revision = max(int64(s.Published), began.Revision)
+	began.Revision, began.Ran = max(int64(s.Published), began.Revision), s.Claim.Ran
 	claim, err := mark(began)
 	if err != nil {
 		return err

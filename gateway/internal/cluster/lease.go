@@ -79,6 +79,9 @@ func (m *Member) renew(ctx context.Context) error {
 			}
 		}
 		s.setStatus(n, status)
+		if renewed && !m.o.Unchecked { // a read-only node has left no mark, and writes no record
+			s.noteRunning()
+		}
 		health := m.Health()
 		if n.Health.Unfit && !health.Unfit {
 			n.Since = s.record.Now // its leaderships return after the balance delay

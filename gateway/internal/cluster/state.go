@@ -54,6 +54,8 @@ type Claim struct {
 	Since      time.Time `json:"since"`
 	// History is the compare.Claim as of the last start that has marked it. Release 0.6.0 drops it.
 	History string `json:"history,omitempty"`
+	// Ran is compare.Progress.Ran, by the database's clock. Release 0.6.0 drops it too.
+	Ran int64 `json:"ran,omitempty"`
 }
 
 // Status is the lifecycle state of a node.
@@ -195,7 +197,7 @@ func update(ctx context.Context, store control.ClusterStore, edit func(*State) e
 // withoutRenewals returns a copy of the part of s whose changes are worth a notification.
 func (s *State) withoutRenewals() State {
 	out := *s
-	out.Nodes = slices.Clone(s.Nodes)
+	out.Nodes, out.Claim.Ran = slices.Clone(s.Nodes), 0
 	for i := range out.Nodes {
 		out.Nodes[i].Stamp = 0
 		if out.Nodes[i].Renewed.After(s.RollCall) {

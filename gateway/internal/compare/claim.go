@@ -45,7 +45,7 @@ const (
 
 const (
 	// KeptEntries limits the earlier holders in a claim to about 3 KiB, because nodes read it constantly. The marks
-	// add up to 6 KiB.
+	// add up to 8 KiB.
 	KeptEntries = 100
 	maxEntries  = 4 // of one holder
 )
@@ -120,6 +120,9 @@ func (c *Claim) String() string {
 }
 
 func (c *Claim) holders() []Holder { return append(slices.Clip(c.Earlier), c.Holder) }
+
+// Knows reports whether c, which may be nil, has a holder.
+func (c *Claim) Knows(h Holder) bool { return c != nil && slices.ContainsFunc(c.holders(), h.Is) }
 
 // continues reports whether the claim can follow h with all of h's writes. That is assumed while the holder is the
 // same, and if Earlier does not reach back to h.

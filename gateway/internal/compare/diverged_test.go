@@ -16,17 +16,17 @@ func TestStoreDivergesFromWritesThatItsStartLacked(t *testing.T) {
 		want  Order
 	}{
 		"the state of the start":                 {[]int64{1}, began, Same},
-		"its own later writes":                   {[]int64{1, 2}, Progress{9, 9, 10, Uploads{4, 200, 50}}, Same},
-		"a later snapshot":                       {[]int64{1}, Progress{6, 7, 9, Uploads{}}, Diverged},
-		"a later commit":                         {[]int64{1}, Progress{5, 8, 9, Uploads{}}, Diverged},
-		"a later change":                         {[]int64{1}, Progress{5, 7, 10, Uploads{}}, Diverged},
-		"a later upload":                         {[]int64{1}, Progress{5, 7, 9, Uploads{4, 101, 50}}, Diverged},
-		"a later upload, with a failed snapshot": {[]int64{1}, Progress{4, 7, 9, Uploads{4, 101, 50}}, Diverged},
-		"a newer segment":                        {[]int64{1}, Progress{5, 7, 9, Uploads{4, 90, 51}}, Diverged},
-		"the uploads of earlier leaders":         {[]int64{1}, Progress{4, 7, 9, Uploads{3, 101, 50}}, Same},
-		"a topic that was deleted":               {[]int64{1}, Progress{5, 7, 8, Uploads{4, 101, 50}}, Same},
-		"a history that has gone on":             {[]int64{1, 3}, Progress{5, 8, 9, Uploads{}}, Diverged},
-		"a copy from before any mark":            {nil, Progress{5, 8, 9, Uploads{}}, Diverged},
+		"its own later writes":                   {[]int64{1, 2}, Progress{9, 9, 10, Uploads{4, 200, 50}, 0}, Same},
+		"a later snapshot":                       {[]int64{1}, Progress{6, 7, 9, Uploads{}, 0}, Diverged},
+		"a later commit":                         {[]int64{1}, Progress{5, 8, 9, Uploads{}, 0}, Diverged},
+		"a later change":                         {[]int64{1}, Progress{5, 7, 10, Uploads{}, 0}, Diverged},
+		"a later upload":                         {[]int64{1}, Progress{5, 7, 9, Uploads{4, 101, 50}, 0}, Diverged},
+		"a later upload, with a failed snapshot": {[]int64{1}, Progress{4, 7, 9, Uploads{4, 101, 50}, 0}, Diverged},
+		"a newer segment":                        {[]int64{1}, Progress{5, 7, 9, Uploads{4, 90, 51}, 0}, Diverged},
+		"the uploads of earlier leaders":         {[]int64{1}, Progress{4, 7, 9, Uploads{3, 101, 50}, 0}, Same},
+		"a topic that was deleted":               {[]int64{1}, Progress{5, 7, 8, Uploads{4, 101, 50}, 0}, Same},
+		"a history that has gone on":             {[]int64{1, 3}, Progress{5, 8, 9, Uploads{}, 0}, Diverged},
+		"a copy from before any mark":            {nil, Progress{5, 8, 9, Uploads{}, 0}, Diverged},
 	} {
 		live := claim("1a")
 		live.Marks = withStarts(Marks{}, Progress{}, c.marks...)
@@ -36,7 +36,7 @@ func TestStoreDivergesFromWritesThatItsStartLacked(t *testing.T) {
 		live.Reached = c.now
 		rebuilt := ParseClaim(live.String() + " " + claim("2b").String())
 		rebuilt.Marks = withStarts(rebuilt.Marks, c.now, 9)
-		if got := own.Against(rebuilt, Progress{99, 99, 99, Uploads{99, 999, 50}}); got != c.want {
+		if got := own.Against(rebuilt, Progress{99, 99, 99, Uploads{99, 999, 50}, 0}); got != c.want {
 			t.Errorf("%s, after a rebuild: got %v", name, got)
 		}
 	}

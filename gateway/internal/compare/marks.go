@@ -198,7 +198,7 @@ func (all Marks) Since(own Progress, copied Marks, reached Progress) Order {
 	}
 	// The copy has had a start of its own and has written since, while this history has gone on without that start. A
 	// history can also have failed to record a mark, so this is no proof.
-	if next := copied.firstAfter(all); next.lacked(reached) && (common+1 < len(all.list) || next.lacked(own)) {
+	if copied.firstAfter(all).lacked(reached) && (common+1 < len(all.list) || copied.BeganBehind(all, own)) {
 		return Forgotten
 	}
 	return Same
@@ -213,9 +213,20 @@ func (all Marks) firstAfter(other Marks) mark {
 	return mark{}
 }
 
-// BeganBehind reports whether the first start that a directory has not seen lacked commits that it has.
-func (all Marks) BeganBehind(seen *Claim) bool {
-	return all.lastIn(seen.Marks) >= 0 && all.firstAfter(seen.Marks).lacked(seen.Reached)
+// BeganBehind reports whether another store has gone on from the state of the first start that it has not seen: it has
+// more writes, or has run for longer.
+func (all Marks) BeganBehind(seen Marks, reached Progress) bool {
+	common := all.lastIn(seen)
+	if common < 0 {
+		return false
+	}
+	for _, m := range all.list[common+1:] {
+		// Other marks are of a rebuild, or of a node that has started together with the common one.
+		if m.began.Ran >= all.list[common].last && m.began.Ran > 0 && reached.Ran > m.began.Ran {
+			return true
+		}
+	}
+	return all.firstAfter(seen).lacked(reached)
 }
 
 // IsStarting reports whether starts have followed a copy, and none of them has recorded its progress.

@@ -152,3 +152,26 @@ func TestCopyThatWasRestoredFromAHistoryDoesNotContinueIt(t *testing.T) {
 		}
 	}
 }
+
+func TestStoreThatHasRunPastTheStateOfAStart(t *testing.T) {
+	const progress = "/0/5/0/0/0/0"
+	for name, c := range map[string]struct {
+		marks string
+		ran   int64
+		want  bool
+	}{
+		"the state of the start":         {"10,90" + progress + "/20", 20, false},
+		"a later one":                    {"10,90" + progress + "/20", 21, true},
+		"it has seen that start":         {"5,10" + progress + "/7", 21, false},
+		"a node that started with it":    {"10,11" + progress + "/7", 21, false},
+		"a start after that node":        {"10,11" + progress + "/7,90" + progress + "/20", 21, true},
+		"a rebuild":                      {"10,90" + progress, 21, false},
+		"a claim without a common start": {"90" + progress + "/20", 21, false},
+	} {
+		all := ParseMarks(marksPrefix + c.marks)
+		got := all.BeganBehind(ParseMarks(marksPrefix+"10"), Progress{Ran: c.ran})
+		if got != c.want || all.String() != marksPrefix+c.marks {
+			t.Errorf("%s: got %t for %v", name, got, all)
+		}
+	}
+}

@@ -13,6 +13,9 @@ type Progress struct {
 	Commits   int64 // the entries of the write-ahead log
 	Revision  int64 // of the topics
 	Uploads   Uploads
+	// Ran is the Unix time in milliseconds until which the nodes are known to have run, or 0. It stands for the writes
+	// that no counter shows, such as classic records that are only on the disks. A bucket has none, so Exceeds omits it.
+	Ran int64
 }
 
 // Uploads describes the current leaders' uploads in the classic partitions, whose writes move no other counter until
@@ -31,18 +34,23 @@ func (p Progress) Exceeds(start Progress) bool {
 	return p.Snapshots > start.Snapshots || p.Commits > start.Commits || p.Revision > start.Revision || uploads
 }
 
-// progressFormat is that of a Progress in a claim.
+// progressFormat is that of a Progress in a claim. Ran follows, unless it is 0.
 const progressFormat = "%d/%d/%d/%d/%d/%d"
 
 func (p Progress) format() string {
 	u := p.Uploads
-	return fmt.Sprintf(progressFormat, p.Snapshots, p.Commits, p.Revision, u.Epochs, u.Offsets, u.Newest)
+	text := fmt.Sprintf(progressFormat, p.Snapshots, p.Commits, p.Revision, u.Epochs, u.Offsets, u.Newest)
+	if p.Ran != 0 {
+		text += fmt.Sprintf("/%d", p.Ran)
+	}
+	return text
 }
 
 // parseProgress is the reverse of Progress.format. It returns zero for any other text.
 func parseProgress(text string) (p Progress) {
 	u := &p.Uploads
-	_, err := fmt.Sscanf(text, progressFormat, &p.Snapshots, &p.Commits, &p.Revision, &u.Epochs, &u.Offsets, &u.Newest)
+	_, err := fmt.Sscanf(text+"/0", progressFormat+"/%d",
+		&p.Snapshots, &p.Commits, &p.Revision, &u.Epochs, &u.Offsets, &u.Newest, &p.Ran)
 	if err != nil {
 		return Progress{}
 	}

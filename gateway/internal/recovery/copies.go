@@ -91,12 +91,12 @@ const unknownRollbackNote = "the bucket's claim does not show what followed the 
 // judgeStarts compares the backup with the starts that the bucket has had since. If the claim is lost, it uses the
 // marks that a database which stays in use would restore. Without those, a backup from which the nodes are kept apart
 // counts as forgotten, so that the bucket takes none of its records.
-func (s *Survey) judgeStarts() compare.Order {
+func (s *Survey) judgeStarts(progress compare.Progress) compare.Order {
 	marks := s.bucket.claim.History().Marks
 	if s.Bucket.Unclaimed && s.Database == DatabaseUsable && s.Bucket.Age != compare.Newer {
 		marks = s.RememberedClaim().MarksFor(nil, s.bucket.journal.Newest)
 	}
-	order := s.backup.JudgeStarts(marks, s.bucket.progress)
+	order := s.backup.JudgeStarts(marks, progress)
 	if order == compare.Unknown && s.Backup.Left {
 		return compare.Forgotten
 	}

@@ -4,20 +4,14 @@ package recovery
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"math"
 	"strings"
 
-	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/stale"
 	"github.com/strandline-io/strandline/gateway/rebuild"
-	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/fsys"
-	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/wal"
 )
 
@@ -44,27 +38,30 @@ func (s *Survey) inspectHistory(ctx context.Context, b *surveyed) error {
 		return unreachable(b.url, err)
 	}
 	b.progress = compare.Progress{Snapshots: b.outline.Snapshots, Commits: commits, Revision: int64(b.outline.Rev)}
+	b.left, err = judgeProgress(ctx, *b, func(p compare.Progress) departure { return s.findDiverged(*b, claim, p) })
+	return err
+}
+
+// judgeProgress calls judge with the progress of b. Counting the uploads of a live bucket reads every segment's
+// metadata, so it is done only if it can change the result.
+func judgeProgress[T comparable](ctx context.Context, b surveyed, judge func(compare.Progress) T) (T, error) {
 	progress := b.progress
 	if b.Backup != nil { // the rebuild from a backup counts them again
 		progress.Uploads = b.Uploads()
+		return judge(progress), nil
 	}
-	b.left = s.findDiverged(*b, claim, progress)
-	if b.left.order == compare.Diverged || b.Backup != nil {
-		return nil
-	}
-	// Counting the uploads reads every segment's metadata, so it is made only if it can change the result.
+	uncounted := judge(progress)
 	progress.Uploads = stale.NewUploadCount(b.outline.Topics).Sum()
 	progress.Uploads.Offsets = math.MaxInt64
-	if s.findDiverged(*b, claim, progress).order != compare.Diverged || progress.Uploads.Epochs == 0 {
-		return nil
+	if progress.Uploads.Epochs == 0 || judge(progress) == uncounted {
+		return uncounted, nil
 	}
 	found, err := rebuild.Read(ctx, b, rebuild.ReadOptions{})
 	if err != nil {
-		return err
+		return uncounted, err
 	}
 	progress.Uploads = found.Uploads()
-	b.left = s.findDiverged(*b, claim, progress)
-	return nil
+	return judge(progress), nil
 }
 
 // departure is the worst result of compare.Claim.Against for a copy.
@@ -84,13 +81,12 @@ func (s *Survey) findDiverged(b surveyed, claim *compare.Claim, p compare.Progre
 	}
 	database := s.members.Claim.Remembered()
 	// The revision is left out, because a cluster's mark has only the published one.
-	reached := compare.Progress{Snapshots: s.state.Snapshots, Commits: s.commits}
 	if database != nil {
-		database.Reached = reached
+		database.Reached.Snapshots, database.Reached.Commits = s.state.Snapshots, s.commits
 	}
 	if disk != nil && !s.Shared && s.Database == DatabaseUsable {
 		disk = new(*disk)
-		disk.Reached.Snapshots, disk.Reached.Commits = reached.Snapshots, max(reached.Commits, disk.Reached.Commits)
+		disk.Reached.Snapshots, disk.Reached.Commits = s.state.Snapshots, s.commits
 	}
 	if database != nil && b.Backup == nil { // the holder of a live bucket's claim already shows whose it is
 		database.Earlier = nil
@@ -99,8 +95,9 @@ func (s *Survey) findDiverged(b surveyed, claim *compare.Claim, p compare.Progre
 		marked := *claim
 		marked.Marks, claim = claim.Marks.Then(database.Marks), &marked
 	}
-	if database != nil && b.age.Order == compare.Newer { // a database that is merely older is replaced
-		database.Marks = compare.Marks{}
+	if database != nil && b.age.Order == compare.Newer &&
+		(claim == nil || !claim.Marks.BeganBehind(database.Marks, database.Reached)) {
+		database.Marks = compare.Marks{} // a database that is merely older is replaced
 	}
 	ofDisk, ofDatabase := disk.Against(claim, p), database.Against(claim, p)
 	switch {
@@ -186,111 +183,4 @@ func (s *Survey) diverged(left departure, src surveyed) error {
 		next = "do the same on the other nodes; then " + next
 	}
 	return stale.Diverged(opRecover, left.order, s.site.Dir, src.url, next)
-}
-
-// HistoryCheck compares a data directory with the source of a rebuild in place.
-type HistoryCheck struct {
-	files fsys.FS
-	dir   string
-	// keepsLogs means that the rebuild sets none aside, because it uses none, or because replicas compare theirs.
-	keepsLogs bool
-	refusal   func(found rebuild.History) error
-}
-
-// NewHistoryCheck returns the check of a single node's rebuild in place.
-func NewHistoryCheck(files fsys.FS, dir string, source remote.Bucket) HistoryCheck {
-	return HistoryCheck{files: files, dir: dir, refusal: func(found rebuild.History) error {
-		own, err := ReadHistory(files, dir)
-		instances, _ := ReadStarts(files, dir) // a corrupt file proves as little as a missing one
-		order := uncheckedPart(own, instances, found.Claim).Against(found.Claim, found.Progress)
-		if order.KeepsApart() {
-			return stale.Diverged("rebuild", order, dir, source.String(), "rebuild without --in-place")
-		}
-		if order == compare.Unknown {
-			found.Note(fmt.Sprintf(unplacedNote, source))
-		}
-		return err
-	}}
-}
-
-// NewClusterHistoryCheck returns the check of a cluster's rebuild in place. It only adds notes, because dir is at most
-// one of the cluster's directories, and each node checks its own when it starts.
-func NewClusterHistoryCheck(files fsys.FS, dir string, source remote.Bucket) HistoryCheck {
-	return HistoryCheck{keepsLogs: true, refusal: func(found rebuild.History) error {
-		own, err := ReadHistory(files, dir)
-		switch order := own.Against(found.Claim, found.Progress); {
-		case err != nil:
-			found.Note(fmt.Sprintf("it is unknown whether %s has diverged from %s: %v", dir, source, err))
-		case order == compare.Unknown:
-			found.Note(fmt.Sprintf(unplacedNote, source))
-		case order.KeepsApart():
-			has := map[bool]string{true: "has", false: "may have"}[order == compare.Diverged]
-			found.Note(fmt.Sprintf("the data directory %s %s diverged from %s, so the two may have different records at "+
-				"the same offsets: move it away, and start its node with an empty one; if no node keeps its directory, "+
-				"run `strandline recover` before you start them", dir, has, source))
-		}
-		return nil
-	}}
-}
-
-// HistoryCheck returns the check of a recovery. The segments that the rebuild finds can show a divergence that the
-// survey has missed.
-func (s *Survey) HistoryCheck() HistoryCheck {
-	refusal := func(found rebuild.History) error {
-		src := s.sourceOf(Choose(s.Facts))
-		if left := s.findDiverged(src, found.Claim, found.Progress); left.order.KeepsApart() {
-			return s.diverged(left, src)
-		}
-		return nil
-	}
-	return HistoryCheck{files: s.site.FS, dir: s.site.Dir, keepsLogs: s.Shared || !s.hasOwnState(), refusal: refusal}
-}
-
-// Run is a rebuild.Options.CheckHistory.
-func (c HistoryCheck) Run(ctx context.Context, found rebuild.History) (replaced []tiers.PartitionID, _ error) {
-	if err := c.refusal(found); err != nil || c.keepsLogs || found.Claim == nil {
-		return nil, err
-	}
-	own, err := ReadHistory(c.files, c.dir)
-	if err != nil {
-		return nil, err
-	}
-	return c.replacedLogs(ctx, own, found), nil
-}
-
-// replacedLogs returns the logs of a single node whose offsets another data directory may have assigned again, unless
-// their leader epochs show where. own is the directory's claim, and may be nil.
-func (c HistoryCheck) replacedLogs(
-	ctx context.Context, own *compare.Claim, found rebuild.History,
-) (ids []tiers.PartitionID) {
-	offsets := found.Report.SumOfLogEnds()
-	instances, _ := ReadStarts(c.files, c.dir) // a corrupt file proves as little as a missing one
-	if own.ReuseIn(found.Claim, offsets) == compare.NoReuse || ownHolder(instances, found.Claim) != "" {
-		return nil
-	}
-	// A change that the other directory did not know, such as a switch, can have begun a leader epoch.
-	own.Revisions = c.lastRevision(ctx)
-	reusedEpochs := own.ReuseIn(found.Claim, offsets) == compare.ReusedEpochs
-	for _, p := range found.Report.Partitions {
-		id := tiers.PartitionID{Topic: p.ID, Index: p.Index}
-		objectFirst := p.Seal != nil && p.LogEnd > p.Seal.Offset
-		_, err := c.files.Stat(broker.PartitionDir(c.dir, id))
-		if (objectFirst || reusedEpochs && p.Segments > 0) && !errors.Is(err, fs.ErrNotExist) {
-			ids = append(ids, id)
-		}
-	}
-	return ids
-}
-
-// lastRevision returns the revision of the directory's database. If that is lost, any may have been reached.
-func (c HistoryCheck) lastRevision(ctx context.Context) int64 {
-	store, err := openUnchanged(c.files, c.dir+"/"+ControlFile)
-	if err != nil {
-		return math.MaxInt64
-	}
-	rev, err := store.LastRev(ctx)
-	if errors.Join(err, store.Close()) != nil || rev == 0 {
-		return math.MaxInt64
-	}
-	return int64(rev)
 }

@@ -12,9 +12,11 @@ import (
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/sqlite"
+	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/rebuild"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
+	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -61,7 +63,7 @@ func (d InPlace) Rebuild(ctx context.Context, b remote.Bucket, o rebuild.Options
 	defer func() { err = d.namingRenamed(err, old) }()
 	if held.Instance == "" || o.Known(held.Instance) {
 		// First, because a repeated rebuild finds its own claim.
-		if err := d.setReplacedAside(o.Inspected.Replaced(), old); err != nil {
+		if err := d.markSuspects(o.Inspected.Suspects(), o.Disk, old); err != nil {
 			return rep, err
 		}
 		if err := WriteStarts(d.FS, dir, NextStarts(known, held, o.Instance)); err != nil {
@@ -101,8 +103,16 @@ func (d InPlace) Rebuild(ctx context.Context, b remote.Bucket, o rebuild.Options
 	return rep, d.replaceControl(old)
 }
 
-func (d InPlace) setReplacedAside(ids []tiers.PartitionID, suffix string) error {
-	for _, id := range ids {
+// markSuspects keeps the node from serving those logs of a disk as they are.
+func (d InPlace) markSuspects(logs rebuild.SuspectLogs, disk compare.Store, suffix string) error {
+	for _, id := range logs.Doubted {
+		dir := broker.PartitionDir(d.Dir, id)
+		// A directory without a history has no records.
+		if err := partition.DoubtLog(d.FS, dir, disk.Logs[id].History); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return tiers.E(tiers.StorageFailed, "rebuild", dir, "%w", err)
+		}
+	}
+	for _, id := range logs.Replaced {
 		dir := broker.PartitionDir(d.Dir, id)
 		if err := errors.Join(d.FS.Rename(dir, dir+suffix), d.FS.SyncDir(d.Dir)); err != nil {
 			return tiers.E(tiers.StorageFailed, "rebuild", dir, "%w", err)

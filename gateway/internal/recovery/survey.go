@@ -171,7 +171,10 @@ func (s *Survey) inspect(ctx context.Context) (err error) {
 		return nil
 	}
 	s.Backup.Foreign = s.Backup.Foreign || s.backup.cluster() != s.bucket.cluster()
-	starts := s.judgeStarts()
+	starts, err := judgeProgress(ctx, s.bucket, s.judgeStarts)
+	if err != nil {
+		return err
+	}
 	s.mayHaveDiverged = starts == compare.Unknown || starts == compare.Forgotten
 	s.copies, err = compareCopies(ctx, s.bucket, s.backup, starts)
 	s.BucketAge = s.copies.Order
