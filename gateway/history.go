@@ -43,7 +43,7 @@ func (n *Node) keepHistory(ctx context.Context) error {
 		}
 		claim := *seen
 		if n.member == nil { // a cluster's is the database's
-			ran = max(ran, claim.Reached.Ran, n.d.Now().UnixMilli())
+			ran = compare.RanUntil(max(ran, claim.Reached.Ran), n.d.Now())
 			claim.Reached.Ran = ran
 		}
 		if claim.String() == stored {

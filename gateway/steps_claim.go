@@ -67,7 +67,7 @@ func (n *Node) takeClaim(ctx context.Context) error {
 	n.claim = claim
 	if n.d.Store == nil {
 		n.taken = claim.History()
-		n.taken.Reached.Ran = max(o.Began.Ran, n.d.Now().UnixMilli())
+		n.taken.Reached.Ran = compare.RanUntil(o.Began.Ran, n.d.Now())
 	}
 	n.onStop("release the bucket claim", n.releaseClaim)
 	n.startHeartbeat(ctx)

@@ -143,7 +143,7 @@ func (r *run) finish(err error) (Report, error) {
 	r.restoreCollector()
 	rep := r.report
 	rep.Notes = append(rep.Notes, r.historyNotes...)
-	rep.noteSuspects(r.suspects)
+	rep.noteReplaced(r.suspects.Replaced)
 	rep.Seconds = r.opts.Now().Sub(r.began).Seconds()
 	rep.Lists, rep.Gets, rep.Stats = r.bucket.lists.Load(), r.bucket.gets.Load(), r.bucket.stats.Load()
 	return rep, err

@@ -331,11 +331,11 @@ func (r *Report) SumOfLogEnds() (sum int64) {
 	return sum
 }
 
-// noteSuspects names the local logs that a rebuild in place sets aside.
-func (r *Report) noteSuspects(logs SuspectLogs) {
+// noteReplaced names the local logs that a rebuild in place sets aside.
+func (r *Report) noteReplaced(ids []tiers.PartitionID) {
 	var names []string
 	for _, p := range r.Partitions {
-		if slices.Contains(logs.Replaced, tiers.PartitionID{Topic: p.ID, Index: p.Index}) {
+		if slices.Contains(ids, tiers.PartitionID{Topic: p.ID, Index: p.Index}) {
 			names = append(names, fmt.Sprintf("%s/%d", p.Topic, p.Index))
 		}
 	}

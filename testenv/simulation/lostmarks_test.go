@@ -116,19 +116,28 @@ func TestDirectoryRestoresNoMarksAcrossARebuild(t *testing.T) {
 	})
 }
 
+// After release 0.6.0, a node that finds a mark in the database may leave none.
+func TestFailedStartLeavesADatabaseWithoutMarks(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		w.stopNodes(a, b, c)
+		read := func() control.ClusterRecord { return checked(w.database.Load().ReadCluster(w.ctx))(w) }
+		record := read()
+		unmarked := marksEntry.ReplaceAll(record.Body, nil)
+		w.require(checked(w.database.Load().SwapCluster(w.ctx, record, unmarked, true))(w), "the record has changed")
+		w.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: control.ClaimKey, Skip: 1, Sticky: true})
+		w.rejected(w.refusalOf(a), "put "+control.ClaimKey)
+		w.equal(string(marksEntry.Find(read().Body)), "")
+	})
+}
+
 // skip is the number of the claim's writes that succeed. After one, the mark lacks only its progress.
 func TestClusterDoesNotStartWithoutItsMark(t *testing.T) {
 	for skip, name := range []string{"no mark", "no progress"} {
 		t.Run(name, func(t *testing.T) {
 			cluster.play(t, func(w *world) {
 				f := w.restoreTogether(writeOtherClassic)
-				recorded := func() string {
-					return string(marksEntry.Find(checked(w.database.Load().ReadCluster(w.ctx))(w).Body))
-				}
-				before := recorded()
 				w.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: control.ClaimKey, Skip: skip, Sticky: true})
 				w.rejected(w.refusalOf(w.machines[0]), "put "+control.ClaimKey)
-				w.equal(recorded(), before) // or the next node would leave no mark
 				if skip > 0 {
 					w.rejected(w.roundTo(f.newer), "have not finished their start")
 				} else {

@@ -9,8 +9,10 @@ import (
 
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/importer"
 	"github.com/strandline-io/strandline/seal"
+	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
@@ -162,17 +164,19 @@ func TestOriginalThatCrashedAtOnceSetsItsRecordsAside(t *testing.T) {
 	})
 }
 
+func switchAndUpload(f *fork) {
+	f.retry("the switch", func() error { // it needs all replicas in sync
+		return f.machines[0].broker().Switch(f.ctx, "classic", broker.SwitchOptions{})
+	})
+	f.awaitEqual("the phase", func() any { return f.classic.row().Seal.Phase }, seal.Phase2)
+	uploadOther(f)
+}
+
 func TestOriginalThatCrashedAtOnceKeepsACopyBesideASwitch(t *testing.T) {
 	eachSize(t, func(t *testing.T, size *deployment) {
 		t.Helper()
 		size.play(t, func(w *world) {
-			f, restored := w.returnAfter(ownWrites["on the disks"], 0, func(f *fork) {
-				w.retry("the switch", func() error { // it needs all replicas in sync
-					return w.machines[0].broker().Switch(w.ctx, "classic", broker.SwitchOptions{})
-				})
-				w.awaitEqual("the phase", func() any { return f.classic.row().Seal.Phase }, seal.Phase2)
-				uploadOther(f)
-			})
+			f, restored := w.returnAfter(ownWrites["on the disks"], 0, switchAndUpload)
 			w.bucket = memory.New()
 			w.dropDatabase()
 			f.recoverAndStart(restored)
@@ -181,6 +185,22 @@ func TestOriginalThatCrashedAtOnceKeepsACopyBesideASwitch(t *testing.T) {
 				w.await("the copy on "+m.name, func() bool { return m.shows("logs-set-aside") && m.stores("own") })
 			}
 		})
+	})
+}
+
+func TestOpeningThatFailsBesideASwitchMakesOneCopy(t *testing.T) {
+	singleNode.play(t, func(w *world) {
+		f, restored := w.returnAfter(ownWrites["on the disks"], 0, switchAndUpload)
+		w.bucket = memory.New()
+		w.dropDatabase()
+		w.applyRecover(recoverOn(w.machines[0], restored))
+		w.own.setLost(false)
+		w.bucket.Add(memory.Fault{Ops: memory.OpGet, Key: remote.TopicsPrefix, Sticky: true, Err: remote.ErrUnavailable})
+		w.startNodes(w.machines...)
+		w.sleep(2 * time.Minute)
+		w.bucket.Clear()
+		f.wantBoth("first", "other")
+		w.equal(len(w.machines[0].glob("*-0.before-*")), 1)
 	})
 }
 
@@ -222,6 +242,47 @@ func TestOriginalDisksAreLateReplicasOfTheRestoredCluster(t *testing.T) {
 				w.startNodes(w.machines...)
 				f.wantBoth("first", "other")
 				w.wantSetAside(w.machines[2], "own")
+			})
+		})
+	}
+}
+
+// The other nodes have only lost their leases for a moment, and go on without a start.
+func TestNodeThatDiesDuringItsMarkLeavesOneHistory(t *testing.T) {
+	for writes := range 2 {
+		t.Run(fmt.Sprint("earlier writes=", writes), func(t *testing.T) {
+			directed(t, func(w *world, a, b, c *machine) {
+				p := w.createOn("classic", nil, a, b, c)
+				w.produce(p, "first")
+				w.stopNodes(a)
+				b.pauses.Add(1)
+				c.pauses.Add(1)
+				w.sleep(2 * lease)
+				hold := make(chan struct{})
+				held := w.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: control.ClaimKey, Skip: writes, Hold: hold, Late: true})
+				a.release()
+				a.release = nil
+				a.supervise()
+				w.await("the mark", func() bool { return held() > 0 })
+				w.crashNodes(a)
+				close(hold)
+				b.pauses.Add(-1)
+				c.pauses.Add(-1)
+				w.sleep(3 * lease)
+				w.startNodes(a)
+				w.produce(p, "second")
+				w.stopNodes(a, b, c)
+
+				stopped := w.stores().clone()
+				w.startNodes(a, b, c)
+				for _, m := range w.machines {
+					_, certain := m.broker().Cluster().Rollbacks()
+					w.equal(certain, 0)
+				}
+				w.rollBackAllBut(nil, stopped)
+				w.dropDatabase()
+				(&fork{world: w}).recoverAndStart(nil)
+				w.wantValues(p, "first", "second")
 			})
 		})
 	}

@@ -85,7 +85,7 @@ func (s *state) checkReplica(o opening) (keep bool, err error) {
 		return false, fmt.Errorf("the local log does not match the leader epochs recorded at the switch to object-first "+
 			"storage (%w): restore the disk, or run `strandline topic switch --force-phase2`", problem)
 	}
-	if err := s.saveDiverged(o, at); err != nil {
+	if err := s.yieldToSeal(o, at); err != nil {
 		return false, err
 	}
 	if problem != nil && s.id.Seal.Phase == seal.Phase1 {

@@ -39,15 +39,12 @@ func (s *state) yieldFrom(at tiers.Offset) (err error) {
 	return nil
 }
 
-// saveDiverged keeps a copy of the records that the replica check removes from a sealed log, if that follows no leader.
-// As in yieldFrom, they can have been acknowledged in a history that a recovery has not continued.
-func (s *state) saveDiverged(o opening, at tiers.Offset) error {
-	end := s.local.LogEnd()
-	if at >= end || !o.deps.Unelected && !s.id.alone() {
+// yieldToSeal keeps a copy of the records that the replica check rejects from an offset on, if the log follows no
+// leader. They can have been acknowledged in a history that a recovery has not continued. It truncates the log too, so
+// that an opening that fails and is repeated makes no further copies.
+func (s *state) yieldToSeal(o opening, at tiers.Offset) error {
+	if at = max(at, s.local.LocalLogStart()); at >= s.local.LogEnd() || !o.deps.Unelected && !s.id.alone() {
 		return nil
 	}
-	if err := s.saveFrom(max(at, s.local.LocalLogStart())); err != nil {
-		return tiers.E(tiers.StorageFailed, "open", s.place, "set aside the records from offset %d: %w", at, err)
-	}
-	return nil
+	return s.yieldFrom(at)
 }

@@ -8,6 +8,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/compare"
@@ -28,14 +29,6 @@ func (c Claim) Remembered() *compare.Claim {
 	claim := cmp.Or(compare.ParseClaim(c.History), &compare.Claim{Holder: compare.NewHolder(c.Generation, c.Instance)})
 	claim.Reached.Ran = c.Ran
 	return claim
-}
-
-// noteRunning advances Claim.Ran, except while a node is starting. A store that has seen a later time than a mark
-// has therefore seen that mark too, unless it is of another history.
-func (s *State) noteRunning() {
-	if !slices.ContainsFunc(s.Nodes, func(n Node) bool { return s.leased(&n) && n.Status == Offline }) {
-		s.Claim.Ran = max(s.Claim.Ran, s.record.Now.UnixMilli())
-	}
 }
 
 func (c Claim) marks() compare.Marks { return compare.ParseMarks(c.History) }
@@ -105,8 +98,19 @@ func (s *State) anyRunning() bool {
 // The start fails without both writes, because a backup would take the cluster's next writes for those of its own
 // history.
 func (m *Member) recordStart(ctx context.Context) error {
-	s := m.State()
-	own, at := s.Claim, s.record.Now
+	var at time.Time
+	s, err := m.insist(ctx, func(s *State) error {
+		at = s.record.Now
+		// If this node dies, others can go on. Their stores must not seem to have missed a start that the bucket has.
+		if !s.Claim.marks().IsEmpty() { // otherwise the next node to join leaves a mark
+			s.Claim.History = s.Claim.marks().With(at, compare.Progress{}).In(s.Claim.History)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	own := s.Claim
 	mark := func(began compare.Progress) (*compare.Claim, error) {
 		return control.UpdateMarks(ctx, m.o.Bucket, own.Generation, func(held compare.Marks) compare.Marks {
 			return held.Then(own.marks()).With(at, began) // the bucket may be an older copy
@@ -122,13 +126,13 @@ func (m *Member) recordStart(ctx context.Context) error {
 	if s, err = m.insist(ctx, func(*State) error { return nil }); err != nil { // another node may have published since
 		return err
 	}
-	began.Revision, began.Ran = max(int64(s.Published), began.Revision), s.Claim.Ran
+	began.Revision, began.Ran = max(int64(s.Published), began.Revision), own.Ran
 	claim, err := mark(began)
 	if err != nil {
 		return err
 	}
 	_, err = m.insist(ctx, func(s *State) error { // last, because a node that finds a mark here may leave none
-		s.Claim.History = s.Claim.marks().Then(claim.Marks).In(claim.String())
+		s.Claim.History = claim.Marks.Then(s.Claim.marks()).In(claim.String())
 		return nil
 	})
 	return err

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/stale"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/pause"
@@ -72,6 +73,9 @@ func (m *Member) renew(ctx context.Context) error {
 		status, _ := m.lease.status.Load().(Status)
 		fenced = n.Status == Offline && status != Offline
 		if renewed = next.at.Sub(old.at) >= m.o.Lease/renewalsPerLease || n.Status != status || !s.leased(n) || !n.Renewed.After(s.RollCall); renewed {
+			if status == Online && !n.Renewed.Equal(s.record.Now) { // a repetition must change nothing, or it never ends
+				s.Claim.Ran = compare.RanUntil(s.Claim.Ran, s.record.Now)
+			}
 			n.Renewed, n.Stamp = s.record.Now, max(n.Stamp, m.stamp.stored.Load())
 			n.Bucket = stale.Location(m.o.Bucket) // an earlier release drops these fields
 			if status == Online {
@@ -79,9 +83,6 @@ func (m *Member) renew(ctx context.Context) error {
 			}
 		}
 		s.setStatus(n, status)
-		if renewed && !m.o.Unchecked { // a read-only node has left no mark, and writes no record
-			s.noteRunning()
-		}
 		health := m.Health()
 		if n.Health.Unfit && !health.Unfit {
 			n.Since = s.record.Now // its leaderships return after the balance delay

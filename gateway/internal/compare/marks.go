@@ -220,13 +220,9 @@ func (all Marks) BeganBehind(seen Marks, reached Progress) bool {
 	if common < 0 {
 		return false
 	}
-	for _, m := range all.list[common+1:] {
-		// Other marks are of a rebuild, or of a node that has started together with the common one.
-		if m.began.Ran >= all.list[common].last && m.began.Ran > 0 && reached.Ran > m.began.Ran {
-			return true
-		}
-	}
-	return all.firstAfter(seen).lacked(reached)
+	later := all.list[common+1:]
+	i := slices.IndexFunc(later, func(m mark) bool { return m.began.Ran > 0 }) // a rebuild has none
+	return i >= 0 && reached.Ran > later[i].began.Ran || all.firstAfter(seen).lacked(reached)
 }
 
 // IsStarting reports whether starts have followed a copy, and none of them has recorded its progress.

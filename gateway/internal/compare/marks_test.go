@@ -163,8 +163,8 @@ func TestStoreThatHasRunPastTheStateOfAStart(t *testing.T) {
 		"the state of the start":         {"10,90" + progress + "/20", 20, false},
 		"a later one":                    {"10,90" + progress + "/20", 21, true},
 		"it has seen that start":         {"5,10" + progress + "/7", 21, false},
-		"a node that started with it":    {"10,11" + progress + "/7", 21, false},
-		"a start after that node":        {"10,11" + progress + "/7,90" + progress + "/20", 21, true},
+		"an unfinished start":            {"10,80,90" + progress + "/20", 21, true},
+		"a later start on an older disk": {"10,80" + progress + "/30,90" + progress + "/20", 21, false},
 		"a rebuild":                      {"10,90" + progress, 21, false},
 		"a claim without a common start": {"90" + progress + "/20", 21, false},
 	} {
@@ -173,5 +173,11 @@ func TestStoreThatHasRunPastTheStateOfAStart(t *testing.T) {
 		if got != c.want || all.String() != marksPrefix+c.marks {
 			t.Errorf("%s: got %t for %v", name, got, all)
 		}
+	}
+}
+
+func TestRanRisesAfterAClockHasSteppedBack(t *testing.T) {
+	if ahead, behind := RanUntil(5, time.UnixMilli(9)), RanUntil(50, time.UnixMilli(9)); ahead != 9 || behind != 51 {
+		t.Errorf("got %d and %d", ahead, behind)
 	}
 }

@@ -5,7 +5,10 @@ package compare
 // the bucket's claim, and then records how far the writes had come. A copy that lacks the mark, and yet has come
 // further, is from another history.
 
-import "fmt"
+import (
+	"fmt"
+	"time"
+)
 
 // Progress is how far the writes of a history have come.
 type Progress struct {
@@ -17,6 +20,9 @@ type Progress struct {
 	// that no counter shows, such as classic records that are only on the disks. A bucket has none, so Exceeds omits it.
 	Ran int64
 }
+
+// RanUntil returns the Progress.Ran that follows another. It rises even if the clock has stepped back.
+func RanUntil(previous int64, now time.Time) int64 { return max(previous+1, now.UnixMilli()) }
 
 // Uploads describes the current leaders' uploads in the classic partitions, whose writes move no other counter until
 // the next snapshot. Offsets and Newest each cover the other's blind spot: an unfinished or damaged segment can cancel

@@ -100,7 +100,7 @@ func (c HistoryCheck) Run(ctx context.Context, found rebuild.History) (logs rebu
 }
 
 // The marks miss what a directory has written in its last seconds before a crash.
-const unseenStartNote = "a node has started on the bucket since this data directory last ran; if it has assigned " +
+const unseenStartNote = "this data directory has not seen the last start on the bucket; if that node has assigned " +
 	"offsets that a local log has too, that log is set aside, and `strandline status` shows how to import it"
 
 func idOf(p rebuild.PartitionReport) tiers.PartitionID {

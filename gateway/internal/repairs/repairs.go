@@ -73,7 +73,7 @@ func (s *Service) ReadReplica(
 	ctx, cancel := stall.After(ctx, maxSilence)
 	defer cancel()
 	request := readRequest{id.ID, id.Gen, want}
-	var starting bool // it can also be ready, since this node learns that a moment later
+	var starting bool // or just started, because this node learns of that a moment late
 	isTransient := func(err error) bool {
 		offline := tiers.KindOf(err) == tiers.NotLeader
 		starting = starting || offline && s.runs(node)
