@@ -22,13 +22,16 @@ import (
 // pruneWait limits the wait for the pruner once the segments are uploaded.
 const pruneWait = 30 * time.Second
 
-// withWALDamage adds the damage of the WAL to that of the segments.
+// withWALDamage adds the damage of the WAL to that of the segments. It omits the ranges that are uploaded already. An
+// earlier gap can keep the pruner from releasing them, but their records are safe.
 func (o *Owner) withWALDamage(damage []Damage) []Damage {
 	if o.wal == nil || o.View().Err != nil {
 		return damage
 	}
 	for _, d := range o.wal.Damage() {
-		damage = append(damage, Damage{From: d.From, End: d.End, Tier: "wal", Reason: d.Reason})
+		if !o.Uploaded(d.From, d.End) {
+			damage = append(damage, Damage{From: d.From, End: d.End, Tier: "wal", Reason: d.Reason})
+		}
 	}
 	slices.SortStableFunc(damage, func(a, b Damage) int { return cmp.Compare(a.From, b.From) })
 	return damage
