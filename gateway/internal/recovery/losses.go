@@ -16,6 +16,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/promotion"
 	"github.com/strandline-io/strandline/gateway/rebuild"
 	"github.com/strandline-io/strandline/seal"
@@ -179,8 +180,14 @@ func (b surveyed) segments(ctx context.Context) (map[tiers.SegmentID]bool, error
 	})
 }
 
+// mayBeOlderCopy reports whether a single node's whole directory can be from a snapshot, because the source has gone on
+// from its database. The original may then still run, and may have had any number of classic records more.
+func (s *Survey) mayBeOlderCopy(c Choice) bool {
+	return !s.Shared && s.Database == DatabaseUsable && s.Source(c).Age == compare.Newer
+}
+
 // countLosses adds the losses to a plan, and completes its finding about the disk.
-func (s *Survey) countLosses(p *Plan, extents []extent) (err error) {
+func (s *Survey) countLosses(p *Plan, c Choice, extents []extent) (err error) {
 	slices.SortFunc(extents, func(a, b extent) int {
 		return cmp.Or(strings.Compare(a.topic, b.topic), cmp.Compare(a.id.Index, b.id.Index))
 	})
@@ -193,9 +200,9 @@ func (s *Survey) countLosses(p *Plan, extents []extent) (err error) {
 	var classic bool
 	s.behind, s.beyondWAL, s.rewinds, s.untrimmed = 0, nil, nil, nil // a rebuild is counted twice
 	committed := map[tiers.PartitionID][]control.OffsetCommit{}
-	for _, c := range s.state.Offsets {
+	for _, commit := range s.state.Offsets {
 		if p.Rebuild == nil { // a rebuild chooses the offsets itself
-			committed[c.Partition] = append(committed[c.Partition], c)
+			committed[commit.Partition] = append(committed[commit.Partition], commit)
 		}
 	}
 	for _, e := range extents {
@@ -219,10 +226,10 @@ func (s *Survey) countLosses(p *Plan, extents []extent) (err error) {
 			"are lost; their offsets are assigned again")
 	}
 	p.Notes = append(append(p.Notes, s.untrimmed...), s.rewinds...)
-	if err := s.disk.err(); err != nil || s.Shared || s.behind == 0 && s.Logs {
+	if err := s.disk.err(); err != nil || s.Shared || s.behind == 0 && s.Logs && !s.mayBeOlderCopy(c) {
 		return err
 	}
-	if s.Logs {
+	if s.Logs && s.behind > 0 {
 		p.Found[0].State = "older"
 		p.Found[0].Detail = "it lacks records of " + human.Count(s.behind, "partition")
 	}

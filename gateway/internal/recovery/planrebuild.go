@@ -20,7 +20,7 @@ func (s *Survey) PlanRebuild(c Choice, rep *rebuild.Report) (*Plan, error) {
 	p := s.Findings(c)
 	p.Rebuild = rep
 	extents := s.rebuiltExtents(c, rep)
-	if err := s.countLosses(p, extents); err != nil {
+	if err := s.countLosses(p, c, extents); err != nil {
 		return p, err
 	}
 	src := s.sourceOf(c)
@@ -33,8 +33,8 @@ func (s *Survey) PlanRebuild(c Choice, rep *rebuild.Report) (*Plan, error) {
 	if !c.KeepDatabase || s.Database == DatabaseOutdated {
 		s.addUnseenRecords(p, extents)
 	}
-	if h := s.Source(c).Holder; src.Backup == nil && src.claim.Instance != "" && !src.claim.Released &&
-		!s.Source(c).Interrupted && (h != Ours || s.Shared && !s.previous) {
+	elsewhere := s.Source(c).Holder != Ours || s.Shared && !s.previous || s.mayBeOlderCopy(c)
+	if src.Backup == nil && src.claim.Instance != "" && !src.claim.Released && !s.Source(c).Interrupted && elsewhere {
 		p.Notes = append(p.Notes, fmt.Sprintf("the bucket has been claimed since %s; any node that still uses it is "+
 			"stopped", stamp(src.claim.At)))
 	}

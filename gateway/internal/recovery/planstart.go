@@ -33,7 +33,7 @@ func (s *Survey) PlanStart(ctx context.Context, c Choice) (*Plan, error) {
 	}
 	extents, err := s.storedExtents(ctx, c, commits)
 	if err == nil {
-		err = s.countLosses(p, extents)
+		err = s.countLosses(p, c, extents)
 	}
 	if err != nil {
 		return p, err
