@@ -61,7 +61,7 @@ func (s *Survey) clusterDisksFinding() Finding {
 		return Finding{"disk", "older", why}
 	}
 	if s.seesNodeDisk() && !s.Running {
-		return Finding{"disk", "unknown", "only " + s.site.Dir + " was examined; the others are when their nodes start"}
+		return Finding{"disk", "unknown", "only " + s.site.Dir + " was examined; each other node checks its own"}
 	}
 	return Finding{"disk", "unknown", "each node checks its own when it starts"}
 }
