@@ -128,12 +128,12 @@ func (s *State) IsContinuedBy(marks string) bool {
 func (c *Copier) rollback(ctx context.Context, a *attempt) (string, error) {
 	st := c.head.state
 	source, backup := evidenceOf(a.position), evidenceOf(st.Position)
-	if r := compare.Stores(source, backup); r.Behind() {
-		return "it is older than the backup (" + r.Why() + ")", nil
-	}
 	const continued = "it was rolled back to a state from before the backup's, and nodes have continued from there"
 	if c.judgeSource(a) == compare.Diverged {
 		return continued, nil
+	}
+	if r := compare.Stores(source, backup); r.Behind() {
+		return "it is older than the backup (" + r.Why() + ")", nil
 	}
 	if a.objects.hasMetadataOf(c.committed) { // as it has once a rollback is undone
 		return "", nil

@@ -139,6 +139,12 @@ func Choose(f Facts) (c Choice) {
 	return c
 }
 
+// conflictsWith reports whether the disk or the database would keep a recovery from using only this copy.
+func (f Facts) conflictsWith(c Copy) bool {
+	f.Bucket = c
+	return f.chooseAction(Choice{}).Refusal != 0
+}
+
 func (f Facts) chooseSource() (fromBackup bool, _ Refusal) {
 	given := f.Backup.State != NotGiven
 	switch {

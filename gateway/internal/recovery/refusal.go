@@ -42,18 +42,7 @@ func (s *Survey) Refusal(c Choice) error {
 		text = fmt.Sprintf("%s is a backup of another cluster, %s: check the URL of --backup",
 			s.backup.url, s.backup.cluster())
 	case CopiesDiverged:
-		text = fmt.Sprintf("the bucket (%s) and the backup (%s) may each have changes that the other lacks: run "+
-			"`strandline recover` without --backup to keep the bucket's, or with `--bucket '%s'` in its place to keep "+
-			"the backup's", reason(s.copies.First, s.copies), reason(s.copies.Second, s.copies), s.backup.url)
-		left := s.backup.left.order
-		if left == compare.Diverged || left != compare.Same && s.copies.Order == compare.Diverged {
-			text += "; for the backup's, first move " + map[bool]string{
-				false: "the data directory away", true: "every node's data directory away, and name an empty database",
-			}[s.Shared]
-		} else if s.copies.Order == compare.Forgotten {
-			text += "; if they have one history, `strandline bucket copy BACKUP --repair --trust-backup` then restores " +
-				"what the running nodes' bucket lacks"
-		}
+		text = s.copiesDiverged()
 	case DatabaseDiverged:
 		text = fmt.Sprintf("%s (%s) and the control database (%s) each lack changes of the other: run %s to keep the "+
 			"bucket's, or %s to keep the database's", src.url, src.age.First[0], src.age.Second[0], inPlace, stay)
@@ -66,6 +55,27 @@ func (s *Survey) Refusal(c Choice) error {
 			"and this one with --previous-control"
 	}
 	return tiers.E(tiers.Conflict, opRecover, "", "%s", text)
+}
+
+func (s *Survey) copiesDiverged() string {
+	text := fmt.Sprintf("the bucket (%s) and the backup (%s) may each have changes that the other lacks: run "+
+		"`strandline recover` without --backup to keep the bucket's, or with `--bucket '%s'` in its place to keep "+
+		"the backup's", reason(s.copies.First, s.copies), reason(s.copies.Second, s.copies), s.backup.url)
+	moveAway := "first move the data directory away"
+	if s.Shared {
+		moveAway = "first move every node's data directory away, and name an empty database"
+	}
+	if s.conflictsWith(s.Bucket) {
+		text += "; for the bucket's, " + moveAway
+	}
+	if s.conflictsWith(s.Backup) {
+		text += "; for the backup's, " + moveAway
+	}
+	if s.copies.Order == compare.Forgotten && s.backup.left.order != compare.Diverged {
+		text += "; if they have one history, `strandline bucket copy BACKUP --repair --trust-backup` then restores " +
+			"what the running nodes' bucket lacks"
+	}
+	return text
 }
 
 func reason(lacks []string, r compare.Result) string {
