@@ -116,17 +116,42 @@ func TestDirectoryRestoresNoMarksAcrossARebuild(t *testing.T) {
 	})
 }
 
+// unmarkDatabase leaves a cluster's database as release 0.6.0 would, apart from how long the nodes have run.
+func (w *world) unmarkDatabase() {
+	record := checked(w.database.Load().ReadCluster(w.ctx))(w)
+	unmarked := marksEntry.ReplaceAll(record.Body, nil)
+	w.require(checked(w.database.Load().SwapCluster(w.ctx, record, unmarked, true))(w), "the record has changed")
+}
+
+func (w *world) marksOfDatabase() string {
+	return string(marksEntry.Find(checked(w.database.Load().ReadCluster(w.ctx))(w).Body))
+}
+
+// Such a database gets the mark last, so other nodes could run past its time without having seen it.
+func TestMarkOfADatabaseWithoutMarksHasNoRunningTime(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		w.createOn("classic", nil, a, b, c)
+		w.sleep(lease)
+		lastHasTime := regexp.MustCompile(`\d+(/\d+){7}$`).MatchString
+		w.stopNodes(a, b, c)
+		w.startNodes(a)
+		w.require(lastHasTime(w.marksOfDatabase()), "an ordinary mark has no time: %s", w.marksOfDatabase())
+		w.stopNodes(a)
+		w.unmarkDatabase()
+		w.startNodes(a)
+		marks := w.marksOfDatabase()
+		w.require(marks != "" && !lastHasTime(marks), "the marks are %q", marks)
+	})
+}
+
 // After release 0.6.0, a node that finds a mark in the database may leave none.
 func TestFailedStartLeavesADatabaseWithoutMarks(t *testing.T) {
 	directed(t, func(w *world, a, b, c *machine) {
 		w.stopNodes(a, b, c)
-		read := func() control.ClusterRecord { return checked(w.database.Load().ReadCluster(w.ctx))(w) }
-		record := read()
-		unmarked := marksEntry.ReplaceAll(record.Body, nil)
-		w.require(checked(w.database.Load().SwapCluster(w.ctx, record, unmarked, true))(w), "the record has changed")
+		w.unmarkDatabase()
 		w.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: control.ClaimKey, Skip: 1, Sticky: true})
 		w.rejected(w.refusalOf(a), "put "+control.ClaimKey)
-		w.equal(string(marksEntry.Find(read().Body)), "")
+		w.equal(w.marksOfDatabase(), "")
 	})
 }
 

@@ -126,7 +126,10 @@ func (m *Member) recordStart(ctx context.Context) error {
 	if s, err = m.insist(ctx, func(*State) error { return nil }); err != nil { // another node may have published since
 		return err
 	}
-	began.Revision, began.Ran = max(int64(s.Published), began.Revision), own.Ran
+	began.Revision = max(int64(s.Published), began.Revision)
+	if !own.marks().IsEmpty() { // otherwise the database lacks this mark so far, and others can run past the time
+		began.Ran = own.Ran
+	}
 	claim, err := mark(began)
 	if err != nil {
 		return err

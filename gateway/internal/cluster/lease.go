@@ -73,7 +73,8 @@ func (m *Member) renew(ctx context.Context) error {
 		status, _ := m.lease.status.Load().(Status)
 		fenced = n.Status == Offline && status != Offline
 		if renewed = next.at.Sub(old.at) >= m.o.Lease/renewalsPerLease || n.Status != status || !s.leased(n) || !n.Renewed.After(s.RollCall); renewed {
-			if status == Online && !n.Renewed.Equal(s.record.Now) { // a repetition must change nothing, or it never ends
+			// A second renewal at the same time must change nothing, because each change of the record causes another.
+			if status == Online && !n.Renewed.Equal(s.record.Now) {
 				s.Claim.Ran = compare.RanUntil(s.Claim.Ran, s.record.Now)
 			}
 			n.Renewed, n.Stamp = s.record.Now, max(n.Stamp, m.stamp.stored.Load())
