@@ -71,13 +71,14 @@ func (l *Log) DamageCheckpoint(reports any) error {
 // SetContinuationCheckpoint stores how the log relates to a WAL that has lost commits. v must be encodable as JSON.
 func (l *Log) SetContinuationCheckpoint(v any) error { return l.writeState(continuationFile, v) }
 
-// ContinuationCheckpoint decodes the value last given to SetContinuationCheckpoint into v. A corrupt file counts as
-// missing.
-func (l *Log) ContinuationCheckpoint(v any) error { return l.readContinuation(v) }
+// ContinuationCheckpoint decodes the value last given to SetContinuationCheckpoint into v. It leaves v unchanged if
+// the file is missing or corrupt.
+func (l *Log) ContinuationCheckpoint(v any) (corrupt bool, _ error) { return l.readContinuation(v) }
 
 // ReadContinuationCheckpoint is Log.ContinuationCheckpoint for a history in a partition's directory that is not open.
 func ReadContinuationCheckpoint(files fsys.FS, dir string, gen tiers.HistoryGen, v any) error {
-	return logDir{fs: files, dir: genDir(dir, gen)}.readContinuation(v)
+	_, err := logDir{fs: files, dir: genDir(dir, gen)}.readContinuation(v)
+	return err
 }
 
 // WriteContinuationCheckpoint is Log.SetContinuationCheckpoint for such a history.
@@ -85,9 +86,10 @@ func WriteContinuationCheckpoint(files fsys.FS, dir string, gen tiers.HistoryGen
 	return logDir{fs: files, dir: genDir(dir, gen)}.writeState(continuationFile, v)
 }
 
-func (f logDir) readContinuation(v any) error {
-	if err := f.readState(continuationFile, v); !isNotExist(err) && !errors.Is(err, errStateFile) {
-		return err
+func (f logDir) readContinuation(v any) (corrupt bool, _ error) {
+	err := f.readState(continuationFile, v)
+	if corrupt = errors.Is(err, errStateFile); corrupt || isNotExist(err) {
+		return corrupt, nil
 	}
-	return nil
+	return false, err
 }

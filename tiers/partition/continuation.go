@@ -79,10 +79,12 @@ func DoubtLog(files fsys.FS, dir string, gen tiers.HistoryGen) error {
 // applyContinuations sets aside the local records whose offsets were assigned again. It returns the offset of the
 // last continuation, or 0.
 func (s *state) applyContinuations(o opening) (last tiers.Offset, _ error) {
-	if err := s.local.ContinuationCheckpoint(&s.continued); err != nil {
+	corrupt, err := s.local.ContinuationCheckpoint(&s.continued)
+	if err != nil {
 		return 0, err
 	}
-	if o.deps.Continuations == nil { // a single node has none
+	if o.deps.Continuations == nil { // a single node has none, and only DoubtLog writes its checkpoint
+		s.continued.Kept = s.continued.Kept || corrupt
 		return 0, s.compareObjectFirstPart(o)
 	}
 	all, err := o.deps.Continuations.Continuations(o.ctx, s.id)

@@ -64,7 +64,7 @@ func (s *state) uncomparedRollback(o opening) (bool, error) {
 	if s.id.alone() {
 		return false, nil
 	}
-	err := s.local.ContinuationCheckpoint(&s.continued)
+	_, err := s.local.ContinuationCheckpoint(&s.continued)
 	return s.id.Leader >= 0 && s.continued.Followed < o.deps.Rollbacks.Certain, err
 }
 
