@@ -42,7 +42,7 @@ func overwrites(name string) bool {
 		slices.Contains([]string{
 			"reserve", "probe", "clean-shutdown", "commit-decisions", "copies-in-doubt", "losses-in-doubt",
 			"last-sweep", RowsSinceFile, recovery.TakeOverFile, recovery.RewindFile, locationFile, incompleteFile,
-			recovery.HistoryFile,
+			recovery.HistoryFile, recovery.TailsFile,
 		}, name)
 }
 

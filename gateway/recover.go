@@ -376,9 +376,7 @@ func (r *recoverer) markDirectory(newDatabase bool) error {
 	if err != nil {
 		return err
 	}
-	if err = recovery.MarkTakeOver(r.d.FS, r.c.DataDir, r.d.Now()); err == nil {
-		err = recovery.MarkRewind(r.d.FS, r.c.DataDir, r.d.Now())
-	}
+	err = r.survey.MarkDirectory(r.d.Now())
 	if err == nil && newDatabase {
 		err = recovery.SetDatabaseAside(r.d.FS, r.c.DataDir, r.d.Now())
 	}

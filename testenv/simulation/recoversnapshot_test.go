@@ -25,9 +25,12 @@ func TestPlanForASnapshotOfTheDiskNamesWhatTheOriginalMayHave(t *testing.T) {
 		m.crash(func(*mem.FS) *mem.FS { return snapshot })
 		w.must(containing(planText(w.applyRecover(recoverOn(m, nil))), "may be lost: the newest records of classic topics",
 			"restart the idempotent producers", "any node that still uses it is stopped"))
+		w.must(containing(planText(w.applyRecover(recoverOn(m, nil))), "may be lost: the newest records of classic topics",
+			"restart the idempotent producers"))
 		w.startNodes(m)
 		w.wantValues(classic, "first")
 		w.wantValues(wal, "later")
+		w.awaitEqual("the markers", func() any { return m.glob("*-in-doubt") }, "[]")
 	})
 }
 

@@ -100,8 +100,8 @@ func (c HistoryCheck) Run(ctx context.Context, found rebuild.History) (logs rebu
 }
 
 // The marks miss what a directory has written in its last seconds before a crash.
-const unseenStartNote = "this data directory has not seen the last start on the bucket; if that node has assigned " +
-	"offsets that a local log has too, that log is set aside, and `strandline status` shows how to import it"
+const unseenStartNote = "this data directory has not seen the last start on the bucket; if the node that started has " +
+	"assigned offsets that a local log has too, that log is set aside, and `strandline status` shows how to import it"
 
 func idOf(p rebuild.PartitionReport) tiers.PartitionID {
 	return tiers.PartitionID{Topic: p.ID, Index: p.Index}

@@ -181,7 +181,7 @@ func (b surveyed) segments(ctx context.Context) (map[tiers.SegmentID]bool, error
 }
 
 // mayBeOlderCopy reports whether a single node's whole directory can be from a snapshot, because the source has gone on
-// from its database. The original may then still run, and may have had any number of classic records more.
+// from its database. The original may then still run, and may have more classic records.
 func (s *Survey) mayBeOlderCopy(c Choice) bool {
 	return !s.Shared && s.Database == DatabaseUsable && s.Source(c).Age == compare.Newer
 }
@@ -226,7 +226,8 @@ func (s *Survey) countLosses(p *Plan, c Choice, extents []extent) (err error) {
 			"are lost; their offsets are assigned again")
 	}
 	p.Notes = append(append(p.Notes, s.untrimmed...), s.rewinds...)
-	if err := s.disk.err(); err != nil || s.Shared || s.behind == 0 && s.Logs && !s.mayBeOlderCopy(c) {
+	current := s.Logs && s.behind == 0 && !s.mayBeOlderCopy(c) && !s.tailMarked
+	if err := s.disk.err(); err != nil || s.Shared || current {
 		return err
 	}
 	if s.Logs && s.behind > 0 {

@@ -11,7 +11,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/groups"
 	"github.com/strandline-io/strandline/tiers"
@@ -23,12 +22,7 @@ import (
 // RewindFile marks a single node's data directory whose groups a recovery moves back. A plain take-over leaves them.
 const RewindFile = "offsets-in-doubt"
 
-// MarkRewind makes the take-over of a data directory move the groups back.
-func MarkRewind(files fsys.FS, dir string, now time.Time) error {
-	return broker.WriteStamp(files, dir+"/"+RewindFile, now)
-}
-
-// Rewinds reports whether MarkRewind applies to a data directory.
+// Rewinds reports whether the take-over of a data directory moves the groups back.
 func Rewinds(files fsys.FS, dir string) bool {
 	_, err := files.Stat(dir + "/" + RewindFile)
 	return !errors.Is(err, fs.ErrNotExist)

@@ -72,6 +72,7 @@ type Survey struct {
 	previous   bool   // store is Site.Previous
 	fault      string // why the database is corrupt or outdated
 	marked     bool   // an earlier recovery or take-over has not ended
+	tailMarked bool   // that recovery has left a TailsFile
 
 	pending Pending // of a cluster, if it is marked
 
@@ -192,6 +193,7 @@ func (s *Survey) inspectNode(ctx context.Context) (err error) {
 	}
 	s.starts, _ = ReadStarts(files, dir) // a corrupt file proves as little as a missing one
 	s.marked = IsMarked(files, dir)
+	s.tailMarked = s.marked && s.hasFile(TailsFile)
 	if _, err := files.Stat(dir + "/" + ControlFile); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

@@ -50,6 +50,22 @@ func MarkTakeOver(files fsys.FS, dir string, now time.Time) error {
 	return broker.WriteStamp(files, dir+"/"+TakeOverFile, now)
 }
 
+// TailsFile marks a single node's data directory that may lack the newest classic records. A rebuild replaces the
+// database that has shown this, and a repeated recovery must still report it.
+const TailsFile = "tails-in-doubt"
+
+// MarkDirectory makes a single node's next start finish the recovery that has been planned last.
+func (s *Survey) MarkDirectory(now time.Time) error {
+	files, dir := s.site.FS, s.site.Dir
+	if err := MarkTakeOver(files, dir, now); err != nil {
+		return err
+	}
+	if err := broker.WriteStamp(files, dir+"/"+RewindFile, now); err != nil || !s.tailLost {
+		return err
+	}
+	return broker.WriteStamp(files, dir+"/"+TailsFile, now)
+}
+
 // IsMarked reports whether a data directory has a take-over that has not ended.
 func IsMarked(files fsys.FS, dir string) bool {
 	_, err := files.Stat(dir + "/" + TakeOverFile)
@@ -189,7 +205,7 @@ func (t *TakeOver) Run(ctx context.Context) {
 }
 
 func (t *TakeOver) finish(ctx context.Context) error {
-	err := removeFile(t.files, t.dir+"/"+RewindFile)
+	err := errors.Join(removeFile(t.files, t.dir+"/"+RewindFile), removeFile(t.files, t.dir+"/"+TailsFile))
 	if err == nil {
 		err = removeFile(t.files, t.dir+"/"+TakeOverFile)
 	}
