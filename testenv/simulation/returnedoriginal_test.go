@@ -12,6 +12,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/importer"
 	"github.com/strandline-io/strandline/seal"
+	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
@@ -188,6 +189,31 @@ func TestOriginalThatCrashedAtOnceKeepsACopyBesideASwitch(t *testing.T) {
 	})
 }
 
+// No replica awaits an election, and the rebuild leaves the nodes only a possible rollback.
+func TestOriginalDisksKeepACopyBesideTheSwitchOfAPromotedBackup(t *testing.T) {
+	cluster.play(t, func(w *world) {
+		var original stores
+		f := w.restoreTogether(func(f *fork, _ *stores) {
+			f.produce(f.classic, "own")
+			w.awaitCopies("own", w.machines...)
+			original = w.stores().clone()
+		})
+		w.wipeNodes(w.machines...)
+		w.dropDatabase()
+		w.bucket = memory.New()
+		f.recoverAndStart(f.older)
+		switchAndUpload(f)
+		original.bucket = w.bucket
+		w.rollBackAllBut(nil, original)
+		w.dropDatabase()
+		f.recoverAndStart(nil)
+		f.wantBoth("first", "other")
+		for _, m := range w.machines {
+			w.await("the copy on "+m.name, func() bool { return m.shows("logs-set-aside") && m.stores("own") })
+		}
+	})
+}
+
 func TestOpeningThatFailsBesideASwitchMakesOneCopy(t *testing.T) {
 	singleNode.play(t, func(w *world) {
 		f, restored := w.returnAfter(ownWrites["on the disks"], 0, switchAndUpload)
@@ -201,6 +227,22 @@ func TestOpeningThatFailsBesideASwitchMakesOneCopy(t *testing.T) {
 		w.bucket.Clear()
 		f.wantBoth("first", "other")
 		w.equal(len(w.machines[0].glob("*-0.before-*")), 1)
+	})
+}
+
+func TestCorruptCheckpointDoesNotEndTheComparison(t *testing.T) {
+	singleNode.play(t, func(w *world) {
+		f, restored := w.returnAfter(ownWrites["commit"], 0, uploadOther)
+		m := w.machines[0]
+		w.bucket = memory.New()
+		w.dropDatabase()
+		w.applyRecover(recoverOn(m, restored))
+		checkpoints := m.glob("*-0/*/continuation-checkpoint")
+		w.equal(len(checkpoints), 1)
+		w.must(fsys.WriteFileAtomic(m.currentDisk(), checkpoints[0], []byte("corrupt"), 0o600))
+		w.own.setLost(false)
+		w.startNodes(m)
+		f.wantBoth("first", "other")
 	})
 }
 
@@ -249,8 +291,10 @@ func TestOriginalDisksAreLateReplicasOfTheRestoredCluster(t *testing.T) {
 
 // The other nodes have only lost their leases for a moment, and go on without a start.
 func TestNodeThatDiesDuringItsMarkLeavesOneHistory(t *testing.T) {
-	for writes := range 2 {
-		t.Run(fmt.Sprint("earlier writes=", writes), func(t *testing.T) {
+	for name, write := range map[string]memory.Fault{
+		"in the database": {Err: remote.ErrUnavailable}, "in the claim": {Late: true}, "measured": {Skip: 1, Late: true},
+	} {
+		t.Run(name, func(t *testing.T) {
 			directed(t, func(w *world, a, b, c *machine) {
 				p := w.createOn("classic", nil, a, b, c)
 				w.produce(p, "first")
@@ -259,7 +303,8 @@ func TestNodeThatDiesDuringItsMarkLeavesOneHistory(t *testing.T) {
 				c.pauses.Add(1)
 				w.sleep(2 * lease)
 				hold := make(chan struct{})
-				held := w.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: control.ClaimKey, Skip: writes, Hold: hold, Late: true})
+				write.Ops, write.Key, write.Hold = memory.OpPut, control.ClaimKey, hold
+				held := w.bucket.Add(write)
 				a.release()
 				a.release = nil
 				a.supervise()

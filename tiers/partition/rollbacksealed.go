@@ -30,6 +30,9 @@ func (s *state) compareClassicPart(o opening) error {
 	agreed, settled := s.id.Seal.Divergence(own), true
 	switch missed := !s.id.Seal.Switching() || !s.id.inSync(); {
 	case !certain && missed:
+		if err := s.yieldToSeal(agreed); err != nil {
+			return err
+		}
 		return s.refuteClassicEnd(o, agreed)
 	case !certain:
 		return nil

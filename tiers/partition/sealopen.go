@@ -85,8 +85,10 @@ func (s *state) checkReplica(o opening) (keep bool, err error) {
 		return false, fmt.Errorf("the local log does not match the leader epochs recorded at the switch to object-first "+
 			"storage (%w): restore the disk, or run `strandline topic switch --force-phase2`", problem)
 	}
-	if err := s.yieldToSeal(o, at); err != nil {
-		return false, err
+	if o.deps.Unelected || s.id.alone() { // the log follows no leader
+		if err := s.yieldToSeal(at); err != nil {
+			return false, err
+		}
 	}
 	if problem != nil && s.id.Seal.Phase == seal.Phase1 {
 		s.metrics.SealedLogRepairs.WithLabelValues("truncated").Inc()

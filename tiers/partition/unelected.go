@@ -39,11 +39,11 @@ func (s *state) yieldFrom(at tiers.Offset) (err error) {
 	return nil
 }
 
-// yieldToSeal keeps a copy of the records that the replica check rejects from an offset on, if the log follows no
-// leader. They can have been acknowledged in a history that a recovery has not continued. It truncates the log too, so
-// that an opening that fails and is repeated makes no further copies.
-func (s *state) yieldToSeal(o opening, at tiers.Offset) error {
-	if at = max(at, s.local.LocalLogStart()); at >= s.local.LogEnd() || !o.deps.Unelected && !s.id.alone() {
+// yieldToSeal keeps a copy of the records that the replica check rejects from an offset on. They can have been
+// acknowledged in a history that a recovery has not continued. It truncates the log too, so that an opening that fails
+// and is repeated makes no further copies.
+func (s *state) yieldToSeal(at tiers.Offset) error {
+	if at = max(at, s.local.LocalLogStart()); at >= s.local.LogEnd() {
 		return nil
 	}
 	return s.yieldFrom(at)
