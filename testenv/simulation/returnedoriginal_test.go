@@ -173,6 +173,19 @@ func switchAndUpload(f *fork) {
 	uploadOther(f)
 }
 
+// beginSwitch leaves a bucket in which the switch is in phase 1.
+func beginSwitch(f *fork) {
+	f.awaitLeader(f.classic)
+	f.awaitInSync(f.classic, f.machines...)
+	f.bucket.Add(memory.Fault{Ops: ^memory.OpPut, Key: remote.TopicsPrefix, Sticky: true}) // phase 2 checks the segments
+	leader := f.leaderOf(f.classic).broker()
+	f.must(leader.Switch(f.ctx, "classic", broker.SwitchOptions{}))
+	f.sleep(lease)
+	f.equal(f.classic.row().Seal.Phase, seal.Phase1)
+	f.must(leader.Snapshot(f.ctx))
+	f.bucket = f.bucket.Clone()
+}
+
 func TestOriginalThatCrashedAtOnceKeepsACopyBesideASwitch(t *testing.T) {
 	eachSize(t, func(t *testing.T, size *deployment) {
 		t.Helper()
@@ -189,29 +202,56 @@ func TestOriginalThatCrashedAtOnceKeepsACopyBesideASwitch(t *testing.T) {
 	})
 }
 
-// No replica awaits an election, and the rebuild leaves the nodes only a possible rollback.
-func TestOriginalDisksKeepACopyBesideTheSwitchOfAPromotedBackup(t *testing.T) {
+// meetPromotedHistory loses the database of a cluster that began with a backup and has run continued. Its bucket then
+// gets the disks of the original, which had run own since that backup. The nodes are down.
+func (w *world) meetPromotedHistory(own, continued func(*fork)) *fork {
+	var original stores
+	f := w.restoreTogether(func(f *fork, _ *stores) {
+		own(f)
+		original = w.stores().clone()
+	})
+	w.wipeNodes(w.machines...)
+	w.dropDatabase()
+	w.bucket = memory.New()
+	f.recoverAndStart(f.older)
+	continued(f)
+	original.bucket = w.bucket
+	w.rollBackAllBut(nil, original)
+	w.dropDatabase()
+	return f
+}
+
+// The disks have no record at an offset that the WAL has, so no comparison can show the difference.
+func TestEvictedLogDoesNotContinueAPromotedHistory(t *testing.T) {
 	cluster.play(t, func(w *world) {
-		var original stores
-		f := w.restoreTogether(func(f *fork, _ *stores) {
-			f.produce(f.classic, "own")
-			w.awaitCopies("own", w.machines...)
-			original = w.stores().clone()
-		})
-		w.wipeNodes(w.machines...)
-		w.dropDatabase()
-		w.bucket = memory.New()
-		f.recoverAndStart(f.older)
-		switchAndUpload(f)
-		original.bucket = w.bucket
-		w.rollBackAllBut(nil, original)
-		w.dropDatabase()
+		f := w.meetPromotedHistory((*fork).writeOwn, func(f *fork) { f.produce(f.wal, "other") })
 		f.recoverAndStart(nil)
-		f.wantBoth("first", "other")
+		w.wantValues(f.wal, "first", "other")
+		w.equal(w.leading("wal").View().LogEnd, 2)
 		for _, m := range w.machines {
-			w.await("the copy on "+m.name, func() bool { return m.shows("logs-set-aside") && m.stores("own") })
+			w.await("the copy on "+m.name, func() bool { return m.shows("logs-set-aside") })
 		}
 	})
+}
+
+// No replica awaits an election, and the rebuild leaves the nodes only a possible rollback.
+func TestOriginalDisksKeepACopyBesideTheSwitchOfAPromotedBackup(t *testing.T) {
+	for name, continued := range map[string]func(*fork){"finished": switchAndUpload, "in phase 1": beginSwitch} {
+		t.Run(name, func(t *testing.T) {
+			cluster.play(t, func(w *world) {
+				f := w.meetPromotedHistory(func(f *fork) {
+					f.produce(f.classic, "own")
+					w.awaitCopies("own", w.machines...)
+				}, continued)
+				f.recoverAndStart(nil)
+				w.awaitEqual("the phase", func() any { return f.classic.row().Seal.Phase }, seal.Phase2)
+				w.wantValues(f.classic, map[bool][]string{true: {"first", "other"}, false: {"first"}}[name == "finished"]...)
+				for _, m := range w.machines {
+					w.await("the copy on "+m.name, func() bool { return m.shows("logs-set-aside") && m.stores("own") })
+				}
+			})
+		})
+	}
 }
 
 func TestOpeningThatFailsBesideASwitchMakesOneCopy(t *testing.T) {

@@ -29,6 +29,8 @@ type Rollbacks struct {
 	Skipped tiers.LeaderEpoch
 	// Unskipped is the last Possible after which the database may have assigned leader epochs again.
 	Unskipped int64
+	// Superseded is the last Possible before which a rebuilt cluster has gone on without this disk.
+	Superseded int64
 }
 
 // needingProof returns the last rollback after which a follower's classic log stays only with proof.

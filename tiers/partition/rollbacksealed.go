@@ -34,8 +34,6 @@ func (s *state) compareClassicPart(o opening) error {
 			return err
 		}
 		return s.refuteClassicEnd(o, agreed)
-	case !certain:
-		return nil
 	case missed:
 		var err error
 		if agreed, settled, err = s.checkClassicEnd(o, agreed); err != nil {
@@ -43,6 +41,8 @@ func (s *state) compareClassicPart(o opening) error {
 		}
 	case agreed < s.id.Seal.Offset && agreed < own.LogEnd: // the replica check keeps this log closed
 		return nil
+	case !certain: // a backup can have a switch that began in another history
+		return s.yieldToSeal(agreed)
 	default: // the switch has waited for this replica, so it has the sealed records
 	}
 	if err := s.setAsideFrom(agreed); err != nil || !settled {

@@ -78,15 +78,16 @@ func final(v plan.LateVerdict) bool { return v == plan.KeepLog || v == plan.SetL
 
 // compareJob gathers the evidence about the object-first records.
 type compareJob struct {
-	tokens    tokens
-	id        Identity
-	log       *wal.Log
-	authority view.Authority
-	summed    map[tiers.SegmentID]bool
-	certain   bool
-	ahead     bool // see continuationState
-	walEnd    tiers.Offset
-	recreate  rebuildJob // of the whole log
+	tokens     tokens
+	id         Identity
+	log        *wal.Log
+	authority  view.Authority
+	summed     map[tiers.SegmentID]bool
+	certain    bool
+	superseded bool // see Rollbacks
+	ahead      bool // see continuationState
+	walEnd     tiers.Offset
+	recreate   rebuildJob // of the whole log
 }
 
 func (s *state) newCompareJob() compareJob {
@@ -95,7 +96,7 @@ func (s *state) newCompareJob() compareJob {
 	return compareJob{
 		tokens: s.tokens(), id: s.id, log: s.wal.log, authority: s.authority(), summed: summed,
 		certain: s.certainRollback(), ahead: s.continued.Ahead, walEnd: s.continued.WALEnd,
-		recreate: s.newRebuildJob(tiers.NoOffset),
+		superseded: s.continued.Compared < s.comparer.rollbacks.Superseded, recreate: s.newRebuildJob(tiers.NoOffset),
 	}
 }
 
@@ -136,6 +137,7 @@ func (j compareJob) gather(ctx context.Context, d Deps, own localTail, askDisks 
 		Bucket: r.bucket.found, Unread: r.err != nil, Lost: r.bucket.loss != noLoss, Unanswered: true,
 		Certain: j.certain, Ahead: own.logEnd > status.End && !moved, Leads: j.id.Leads(),
 		Forced: d.recovering() || d.AcceptLoss && j.id.Leads() || r.bucket.loss == gapInWAL && !j.certain,
+		Superseded: j.superseded && tail.offsets.From < status.Published && status.Published < own.logEnd,
 	}
 	if evidence.Evicted && !j.certain && !evidence.Ahead && tail.offsets.From < own.logEnd && r.err == nil {
 		own.opening.outside(func() { evidence.Replaceable, r.err = j.replaceable(ctx, d.Cache, own) })

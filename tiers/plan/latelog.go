@@ -47,6 +47,9 @@ type LateLog struct {
 	Certain bool
 	// Ahead means that the log goes beyond the WAL, which has not assigned those offsets again.
 	Ahead bool
+	// Superseded means that the log goes beyond a WAL with records, which a rebuilt cluster has continued without it.
+	// If the log has evicted those offsets, nothing can show that its later records follow the WAL's.
+	Superseded bool
 	// Leads means that this replica is the elected leader.
 	Leads bool
 	// Forced means that a recovery or an accepted loss has decided to continue with the disks that are online.
@@ -77,6 +80,8 @@ func (l LateLog) Verdict() LateVerdict {
 	case l.Unread, l.Unanchored && !l.Forced:
 		return AwaitBucket
 	case l.Evicted && (l.Certain || l.Replaceable) && !l.Ahead: // a log that is ahead shows which offsets were assigned
+		return SetLogAside
+	case l.Superseded && l.Empty:
 		return SetLogAside
 	case l.Bucket == SameRecords, l.Bucket == Undecided && (l.Empty || l.Restored):
 		return KeepLog

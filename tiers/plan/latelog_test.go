@@ -16,6 +16,8 @@ func TestLateLogVerdicts(t *testing.T) {
 		"it has no such record": {LateLog{Empty: true, Certain: true, Unanswered: true}, KeepLog},
 		"it is evicted":         {LateLog{Empty: true, Evicted: true, Certain: true}, SetLogAside},
 		"evicted, and ahead":    {LateLog{Empty: true, Evicted: true, Certain: true, Ahead: true}, KeepLog},
+		"ahead, but superseded": {LateLog{Empty: true, Ahead: true, Superseded: true, Forced: true}, SetLogAside},
+		"superseded, and alike": {LateLog{Bucket: SameRecords, Ahead: true, Superseded: true}, KeepLog},
 		"evicted, in doubt":     {LateLog{Empty: true, Evicted: true, Replaceable: true}, SetLogAside},
 		"its producers survive": {LateLog{Empty: true, Evicted: true}, KeepLog},
 		"it lacks an anchor":    {LateLog{Empty: true, Evicted: true, Unanchored: true}, AwaitBucket},

@@ -30,6 +30,8 @@ type Witness struct {
 	Mixed bool `json:"mixed,omitempty"`
 	// Unskipped is the last Doubted after which the database may have assigned leader epochs again.
 	Unskipped int64 `json:"unskipped,omitempty"`
+	// Superseded is the last Doubted before which a rebuilt cluster has gone on without this directory.
+	Superseded int64 `json:"superseded,omitempty"`
 }
 
 // lastStamp returns the highest stamp that the record knows of a node, whose entry n may be new.
@@ -80,6 +82,9 @@ func (m *Member) Rollbacks() (doubted, certain int64) { return m.found.Doubted, 
 
 // Unskipped returns Witness.Unskipped, which only Join changes.
 func (m *Member) Unskipped() int64 { return m.found.Unskipped }
+
+// Superseded returns Witness.Superseded, which only Join changes.
+func (m *Member) Superseded() int64 { return m.found.Superseded }
 
 // NoteNewReplica makes the directory a witness of the current assignments now, instead of within a lease. It does
 // not block.
