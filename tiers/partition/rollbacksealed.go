@@ -29,8 +29,10 @@ func (s *state) compareClassicPart(o opening) error {
 	}
 	agreed, settled := s.id.Seal.Divergence(own), true
 	switch missed := !s.id.Seal.Switching() || !s.id.inSync(); {
-	case !certain && missed:
-		if err := s.yieldToSeal(agreed); err != nil {
+	case !missed && agreed < s.id.Seal.Offset && agreed < own.LogEnd: // the replica check keeps this log closed
+		return nil
+	case !certain: // even a switch that has waited for this node can be from another history
+		if err := s.yieldToSeal(agreed); err != nil || !missed {
 			return err
 		}
 		return s.refuteClassicEnd(o, agreed)
@@ -39,10 +41,6 @@ func (s *state) compareClassicPart(o opening) error {
 		if agreed, settled, err = s.checkClassicEnd(o, agreed); err != nil {
 			return err
 		}
-	case agreed < s.id.Seal.Offset && agreed < own.LogEnd: // the replica check keeps this log closed
-		return nil
-	case !certain: // a backup can have a switch that began in another history
-		return s.yieldToSeal(agreed)
 	default: // the switch has waited for this replica, so it has the sealed records
 	}
 	if err := s.setAsideFrom(agreed); err != nil || !settled {
