@@ -254,6 +254,33 @@ func TestOriginalDisksKeepACopyBesideTheSwitchOfAPromotedBackup(t *testing.T) {
 	}
 }
 
+// The original has removed a key's first record in favor of one that the promoted history lacks.
+func TestCompactedLogIsNotTruncatedToTheSwitchOfAPromotedBackup(t *testing.T) {
+	cluster.play(t, func(w *world) {
+		var p *partition
+		f := w.meetPromotedHistory(func(f *fork) {
+			p = w.createOn("compacted", settings{"cleanup.policy": "compact"}, w.machines...)
+			w.connect(p).write(keyed("hot", "common value"))
+			w.connect(p).write(keyed("cold", "other key"))
+			w.uploadAll(p, 2)
+			f.older = w.round()
+			w.connect(p).write(keyed("hot", "own value"))
+			w.uploadAll(p, 3)
+			leader := w.leaderOf(p)
+			w.await("the compaction", func() bool { return leader.compact(p) == nil && !leader.stores("common value") })
+			w.sleep(2 * time.Minute) // for the replicas
+		}, func(*fork) {
+			w.retry("the switch", func() error {
+				return w.machines[0].broker().Switch(w.ctx, "compacted", broker.SwitchOptions{})
+			})
+			w.awaitEqual("the phase", func() any { return p.row().Seal.Phase }, seal.Phase2)
+			w.connect(p).write(keyed("new", "other"))
+		})
+		f.recoverAndStart(nil)
+		w.wantValues(p, "common value", "other key", "other")
+	})
+}
+
 func TestOpeningThatFailsBesideASwitchMakesOneCopy(t *testing.T) {
 	singleNode.play(t, func(w *world) {
 		f, restored := w.returnAfter(ownWrites["on the disks"], 0, switchAndUpload)

@@ -29,7 +29,7 @@ type Rollbacks struct {
 	Skipped tiers.LeaderEpoch
 	// Unskipped is the last Possible after which the database may have assigned leader epochs again.
 	Unskipped int64
-	// Superseded is the last Possible before which a rebuilt cluster has gone on without this disk.
+	// Superseded is the last Possible at which the disk had missed a rebuild, and other disks may have continued.
 	Superseded int64
 }
 

@@ -32,7 +32,7 @@ func (s *state) compareClassicPart(o opening) error {
 	case !missed && agreed < s.id.Seal.Offset && agreed < own.LogEnd: // the replica check keeps this log closed
 		return nil
 	case !certain: // even a switch that has waited for this node can be from another history
-		if err := s.yieldToSeal(agreed); err != nil || !missed {
+		if err := s.setAsideFrom(agreed); err != nil || !missed {
 			return err
 		}
 		return s.refuteClassicEnd(o, agreed)

@@ -136,7 +136,7 @@ func (j compareJob) gather(ctx context.Context, d Deps, own localTail, askDisks 
 		Evicted: own.files.Start() == own.logEnd, Unreadable: r.bucket.unreadable,
 		Bucket: r.bucket.found, Unread: r.err != nil, Lost: r.bucket.loss != noLoss, Unanswered: true,
 		Certain: j.certain, Ahead: own.logEnd > status.End && !moved, Leads: j.id.Leads(),
-		Forced: d.recovering() || d.AcceptLoss && j.id.Leads() || r.bucket.loss == gapInWAL && !j.certain,
+		Forced:     d.recovering() || d.AcceptLoss && j.id.Leads() || r.bucket.loss == gapInWAL && !j.certain,
 		Superseded: j.superseded && tail.offsets.From < status.Published && status.Published < own.logEnd,
 	}
 	if evidence.Evicted && !j.certain && !evidence.Ahead && tail.offsets.From < own.logEnd && r.err == nil {
@@ -263,7 +263,7 @@ func (r compareDone) setAside(s *state) error {
 	if r.certain || r.bucket.found == plan.OtherRecords || r.disks.found == plan.OtherRecords {
 		return s.setAsideFrom(s.id.Seal.Offset) // it is unknown where the two logs part
 	}
-	// Only the end was unreadable. The proven records before it may be the last copy of a lost segment.
+	// The end was unreadable, or nothing was comparable. Any proven records may be the last copy of a lost segment.
 	return s.setAsideWith(max(s.id.Seal.Offset, r.bucket.common+1), s.local.TruncateDamaged)
 }
 

@@ -30,7 +30,7 @@ type Witness struct {
 	Mixed bool `json:"mixed,omitempty"`
 	// Unskipped is the last Doubted after which the database may have assigned leader epochs again.
 	Unskipped int64 `json:"unskipped,omitempty"`
-	// Superseded is the last Doubted before which a rebuilt cluster has gone on without this directory.
+	// Superseded is the last Doubted at which the directory had missed a rebuild; see Disk.isSupersededIn.
 	Superseded int64 `json:"superseded,omitempty"`
 }
 
