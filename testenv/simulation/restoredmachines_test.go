@@ -165,7 +165,8 @@ func (s *restoreStory) live(h *machineHistory) {
 		case 8:
 			s.sleep(pick(s.draw, []time.Duration{lease, 15 * time.Second, 2 * time.Minute}))
 		case 9:
-			if m := pick(s.draw, s.machines); !s.single() {
+			m := pick(s.draw, s.machines)
+			if !s.single() {
 				s.retry("the election", func() error { return s.storeElection(p, m, false) })
 			}
 		case 10:

@@ -58,7 +58,8 @@ func (s *restoreStory) joinOtherCluster(own, other *machineHistory) {
 }
 
 func (s *restoreStory) recoverFromAny(own, other *machineHistory) {
-	bucketOf, backupOf := pick(s.draw, []*machineHistory{own, other, nil}), pick(s.draw, []*machineHistory{own, other, other})
+	bucketOf := pick(s.draw, []*machineHistory{own, other, nil})
+	backupOf := pick(s.draw, []*machineHistory{own, other, other})
 	var backup *memory.Bucket
 	if bucketOf == nil || !s.draw.oneIn(3) {
 		i := s.draw.below(int64(len(backupOf.backups)))
@@ -67,7 +68,8 @@ func (s *restoreStory) recoverFromAny(own, other *machineHistory) {
 	} else {
 		backupOf = nil
 	}
-	if s.bucket = memory.New(); bucketOf != nil {
+	s.bucket = memory.New()
+	if bucketOf != nil {
 		s.note("the bucket is of the %s history", bucketOf.name)
 		s.bucket = bucketOf.left.bucket
 	}
@@ -125,17 +127,21 @@ func (s *restoreStory) followAdvice(advice string, run *recoverRun) *gateway.Rec
 			kept, s.bucket = "backup", run.backup
 		}
 		s.note("keeping the %s", kept)
-		if run.backup = nil; strings.Contains(advice, "for the "+kept+"'s, first move") {
+		run.backup = nil
+		if strings.Contains(advice, "for the "+kept+"'s, first move") {
 			moveAway()
 		}
-	case strings.Contains(advice, "To keep the other history, move"), strings.Contains(advice, "recover into an empty one"):
+	case strings.Contains(advice, "To keep the other history, move"),
+		strings.Contains(advice, "recover into an empty one"):
 		moveAway()
 	case strings.Contains(advice, "`strandline rebuild --in-place"):
 		m, promote := s.machines[0], strings.Contains(advice, "--promote")
 		if promote {
 			s.bucket = run.backup
 		}
-		deps := gateway.RebuildDeps{InPlace: true, TakeOver: s.single(), Promote: promote, FS: m.currentDisk(), Bucket: s.bucket}
+		deps := gateway.RebuildDeps{
+			InPlace: true, TakeOver: s.single(), Promote: promote, FS: m.currentDisk(), Bucket: s.bucket,
+		}
 		if !s.single() {
 			s.dropDatabase()
 			deps.Store = s.database.Load()
