@@ -69,6 +69,7 @@ func bareRig(t *testing.T) *rig {
 	}
 	disk, err := local.OpenDisk(r.disk, "/data", hclog.NewNullLogger())
 	must(err)
+	disk.CheckRoom() // as a node does before it serves
 	cluster, err := store.Cluster(ctx)
 	must(err)
 	claim, err := control.AcquireClaim(ctx, r.bucket, control.ClaimOptions{Cluster: cluster, Node: 1, Instance: uuid.NewString(), Now: time.Now})
