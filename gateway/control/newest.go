@@ -222,12 +222,20 @@ func (u *uploads) add(s tiers.RemoteSegment) {
 		}
 	}
 	i := len(u.recent)
-	for i > 0 && s.CreatedAt.After(u.recent[i-1].CreatedAt) {
+	for i > 0 && startedAfter(s, u.recent[i-1]) {
 		i--
 	}
 	if s.State == tiers.CopyFinished && i < recentUploads {
 		u.recent = slices.Insert(u.recent[:min(len(u.recent), recentUploads-1)], i, s)
 	}
+}
+
+// startedAfter reports whether an upload began after another. A partition's uploads can begin in one millisecond.
+func startedAfter(s, other tiers.RemoteSegment) bool {
+	if s.CreatedAt.Equal(other.CreatedAt) && s.Partition == other.Partition {
+		return CompareSegments(s, other) > 0
+	}
+	return s.CreatedAt.After(other.CreatedAt)
 }
 
 // lostCopy checks for the most recent upload since the bucket's snapshot, because a bucket rolled
