@@ -134,10 +134,10 @@ func (s *restoreStory) returnTo(saved stores) {
 }
 
 // discardNodes leaves nodes that are down with empty data directories and an empty database.
-func (s *restoreStory) discardNodes() {
-	s.wipeNodes(s.machines...)
-	s.database.Store(model.New(model.Options{}))
-	s.own.setLost(true)
+func (w *world) discardNodes() {
+	w.wipeNodes(w.machines...)
+	w.database.Store(model.New(model.Options{}))
+	w.own.setLost(true)
 }
 
 // live takes some random steps, and leaves the nodes running.

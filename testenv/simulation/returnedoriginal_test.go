@@ -221,19 +221,6 @@ func (w *world) meetPromotedHistory(own, continued func(*fork)) *fork {
 	return f
 }
 
-// The disks have no record at an offset that the WAL has, so no comparison can show the difference.
-func TestEvictedLogDoesNotContinueAPromotedHistory(t *testing.T) {
-	cluster.play(t, func(w *world) {
-		f := w.meetPromotedHistory((*fork).writeOwn, func(f *fork) { f.produce(f.wal, "other") })
-		f.recoverAndStart(nil)
-		w.wantValues(f.wal, "first", "other")
-		w.equal(w.leading("wal").View().LogEnd, 2)
-		for _, m := range w.machines {
-			w.await("the copy on "+m.name, func() bool { return m.shows("logs-set-aside") })
-		}
-	})
-}
-
 // No replica awaits an election, and the rebuild leaves the nodes only a possible rollback.
 func TestOriginalDisksKeepACopyBesideTheSwitchOfAPromotedBackup(t *testing.T) {
 	for name, continued := range map[string]func(*fork){"finished": switchAndUpload, "in phase 1": beginSwitch} {

@@ -73,6 +73,7 @@ type Start struct {
 	At        tiers.Offset  // LocalLogStart and LogEnd
 	Lineage   tiers.Lineage // of [LogStart, At)
 	Producers []byte        // producer snapshot at At, in Kafka's format; may be empty
+	Latest    int64         // EvictedTimes.Latest of [LogStart, At), or 0 if that is unknown
 }
 
 // Recovery describes the state in which Open found the log.

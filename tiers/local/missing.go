@@ -21,6 +21,8 @@ type integrity struct {
 	// Evicted is the text of a leader epoch checkpoint for the offsets below EvictedEnd; see EvictedEpoch.
 	Evicted    string       `json:"earlier_epochs,omitempty"`
 	EvictedEnd tiers.Offset `json:"earlier_end,omitempty"`
+
+	Times EvictedTimes `json:"earlier_times,omitzero"`
 }
 
 // skip returns the first offset from o on that was not skipped on purpose.

@@ -71,7 +71,7 @@ func Open(o Options) (*Log, Recovery, error) {
 		}
 		return nil, p.rec, err
 	}
-	l.recordEvicted(l.LocalLogStart())
+	l.recordEvicted(l.integrity.Times)
 	p.rec.Clean = p.rec.Scanned == 0 && p.rec.RebuiltIndexes == 0
 	return l, p.rec, nil
 }

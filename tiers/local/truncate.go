@@ -149,6 +149,9 @@ func (l *Log) Restart(st Start) error {
 		return nil // the log already has this state
 	}
 	err := l.lower(min(st.At, l.Flushed()), min(st.LogStart, l.LogStart()), func() error {
+		if err := l.forgetEvictedTimes(); err != nil {
+			return err
+		}
 		if err := l.recordRestart(st); err != nil {
 			return err
 		}
@@ -168,7 +171,7 @@ func (l *Log) Restart(st Start) error {
 	if err := l.endRestart(); err != nil {
 		return l.fail("restart", err)
 	}
-	l.recordEvicted(st.At)
+	l.recordEvicted(st.evictedTimes())
 	return nil
 }
 
@@ -276,8 +279,9 @@ func (l *Log) DropBefore(o tiers.Offset) error {
 		}
 	}
 	if n > 0 {
+		times := l.timesWithout(n)
 		l.setSegments(slices.Clone(l.segs[n:]))
-		l.recordEvicted(l.LocalLogStart())
+		l.recordEvicted(times)
 	}
 	if err != nil {
 		return tiers.E(tiers.StorageFailed, "drop", l.place, "%w", err)

@@ -29,8 +29,6 @@ type Rollbacks struct {
 	Skipped tiers.LeaderEpoch
 	// Unskipped is the last Possible after which the database may have assigned leader epochs again.
 	Unskipped int64
-	// Superseded is the last Possible at which the disk had missed a rebuild, and other disks may have continued.
-	Superseded int64
 }
 
 // needingProof returns the last rollback after which a follower's classic log stays only with proof.

@@ -1,9 +1,11 @@
 package partition
 
 import (
+	"context"
 	"testing"
 	"time"
 
+	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/plan"
@@ -48,6 +50,35 @@ func TestMarkersDifferByTheirOutcome(t *testing.T) {
 	} {
 		if got := compareBatches(marker(local.Marker{Commit: true}), marker(other), false); got != want {
 			t.Errorf("%+v: got %d, want %d", other, got, want)
+		}
+	}
+}
+
+func TestOnlyALaterRecordRefutesAnEvictedLog(t *testing.T) {
+	evicted := local.EvictedTimes{From: 1, End: 4, Latest: 100}
+	own := probe{sample: sample{Header: batch.Header{Count: 1, MaxTimestamp: 100}}}
+	later, lost := own, probe{absent: local.Range{From: 2, To: 4}}
+	later.MaxTimestamp++
+	marker := later
+	marker.Attributes = 1 << 5
+	for name, c := range map[string]struct {
+		bucket []probe // by offset
+		want   plan.Likeness
+	}{
+		"its own records":        {[]probe{own, own, own}, plan.Undecided},
+		"a later record":         {[]probe{own, own, later}, plan.OtherRecords},
+		"a later marker":         {[]probe{own, own, marker}, plan.Undecided},
+		"before a marker":        {[]probe{own, later, marker}, plan.OtherRecords},
+		"before a lost object":   {[]probe{own, later, lost, lost}, plan.OtherRecords},
+		"before the known times": {[]probe{later, marker}, plan.Undecided},
+		"after the known times":  {[]probe{own, own, own, own, later}, plan.Undecided},
+	} {
+		tail := localTail{offsets: local.Range{To: tiers.Offset(len(c.bucket))}}
+		got, err := tail.compareEvicted(t.Context(), evicted, func(_ context.Context, at tiers.Offset) (probe, error) {
+			return c.bucket[at], nil
+		})
+		if got != c.want || err != nil {
+			t.Errorf("%s: got %d, %v, want %d", name, got, err, c.want)
 		}
 	}
 }

@@ -226,6 +226,31 @@ func (t localTail) compare(ctx context.Context, source probeSource) (comparison,
 	return c, ctx.Err() // a digest may have been interrupted
 }
 
+// compareEvicted compares the other copy's last batch of records among the evicted offsets of the tail. Its timestamp
+// can refute the log, but not prove it. Markers do not count, since an accepted loss adds them at old offsets.
+func (t localTail) compareEvicted(
+	ctx context.Context, evicted local.EvictedTimes, source probeSource,
+) (_ plan.Likeness, err error) {
+	from, end := max(t.offsets.From, evicted.From), min(t.offsets.To, evicted.End)
+	for probes := 0; probes < maxProbes && from < end; probes++ {
+		var other probe
+		t.opening.outside(func() { other, err = source(ctx, end-1) })
+		switch {
+		case err != nil:
+			return plan.Undecided, err
+		case other.absent.From < other.absent.To:
+			end = other.absent.From
+		case other.Count == 0 || other.Control():
+			end--
+		case other.MaxTimestamp > evicted.Latest:
+			return plan.OtherRecords, nil
+		default:
+			return plan.Undecided, nil
+		}
+	}
+	return plan.Undecided, nil
+}
+
 // lastBatch returns the last batch with records that begins below end, or the zero value.
 func (t localTail) lastBatch(end tiers.Offset) (s sample, err error) {
 	from := max(t.offsets.From, t.files.Start())

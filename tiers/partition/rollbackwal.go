@@ -78,16 +78,16 @@ func final(v plan.LateVerdict) bool { return v == plan.KeepLog || v == plan.SetL
 
 // compareJob gathers the evidence about the object-first records.
 type compareJob struct {
-	tokens     tokens
-	id         Identity
-	log        *wal.Log
-	authority  view.Authority
-	summed     map[tiers.SegmentID]bool
-	certain    bool
-	superseded bool // see Rollbacks
-	ahead      bool // see continuationState
-	walEnd     tiers.Offset
-	recreate   rebuildJob // of the whole log
+	tokens    tokens
+	id        Identity
+	log       *wal.Log
+	authority view.Authority
+	summed    map[tiers.SegmentID]bool
+	certain   bool
+	evicted   local.EvictedTimes
+	ahead     bool // see continuationState
+	walEnd    tiers.Offset
+	recreate  rebuildJob // of the whole log
 }
 
 func (s *state) newCompareJob() compareJob {
@@ -96,7 +96,7 @@ func (s *state) newCompareJob() compareJob {
 	return compareJob{
 		tokens: s.tokens(), id: s.id, log: s.wal.log, authority: s.authority(), summed: summed,
 		certain: s.certainRollback(), ahead: s.continued.Ahead, walEnd: s.continued.WALEnd,
-		superseded: s.continued.Compared < s.comparer.rollbacks.Superseded, recreate: s.newRebuildJob(tiers.NoOffset),
+		evicted: s.local.EvictedTimes(), recreate: s.newRebuildJob(tiers.NoOffset),
 	}
 }
 
@@ -130,14 +130,16 @@ func (j compareJob) gather(ctx context.Context, d Deps, own localTail, askDisks 
 	bucket.summed = j.summed
 	r := compareDone{compareJob: j}
 	r.bucket, r.err = tail.compare(ctx, bucket.probe)
+	if r.err == nil && r.bucket.at == tiers.NoOffset && status.Published < own.logEnd {
+		r.bucket.found, r.err = tail.compareEvicted(ctx, j.evicted, bucket.probe)
+	}
 	moved := j.ahead && status.End > j.walEnd
 	evidence := plan.LateLog{
 		Empty: r.bucket.at == tiers.NoOffset, Restored: moved && r.bucket.common >= j.walEnd,
 		Evicted: own.files.Start() == own.logEnd, Unreadable: r.bucket.unreadable,
 		Bucket: r.bucket.found, Unread: r.err != nil, Lost: r.bucket.loss != noLoss, Unanswered: true,
 		Certain: j.certain, Ahead: own.logEnd > status.End && !moved, Leads: j.id.Leads(),
-		Forced:     d.recovering() || d.AcceptLoss && j.id.Leads() || r.bucket.loss == gapInWAL && !j.certain,
-		Superseded: j.superseded && tail.offsets.From < status.Published && status.Published < own.logEnd,
+		Forced: d.recovering() || d.AcceptLoss && j.id.Leads() || r.bucket.loss == gapInWAL && !j.certain,
 	}
 	if evidence.Evicted && !j.certain && !evidence.Ahead && tail.offsets.From < own.logEnd && r.err == nil {
 		own.opening.outside(func() { evidence.Replaceable, r.err = j.replaceable(ctx, d.Cache, own) })
@@ -260,6 +262,10 @@ func (r compareDone) apply(s *state) error {
 
 // setAside removes the records that are refuted or lack proof.
 func (r compareDone) setAside(s *state) error {
+	if end := s.local.LogEnd(); r.bucket.found == plan.OtherRecords && s.local.LocalLogStart() == end {
+		s.log.Error("creating an evicted log again, because the cluster has lost its records in a rollback and "+
+			"assigns their offsets again", "end_offset", end)
+	}
 	if r.certain || r.bucket.found == plan.OtherRecords || r.disks.found == plan.OtherRecords {
 		return s.setAsideFrom(s.id.Seal.Offset) // it is unknown where the two logs part
 	}

@@ -17,7 +17,9 @@ const (
 
 // LateLog is the evidence about the object-first records of a disk that may be from before a rollback.
 type LateLog struct {
-	Bucket Likeness // of its batches, or of the checksums and index entries of its lost objects
+	// Bucket is that of its batches, or of the checksums and index entries of its lost objects. It is also OtherRecords
+	// if the log has evicted the bucket's last offset, and has had no record as late as the bucket's.
+	Bucket Likeness
 	Disks  Likeness // of the other replicas whose own logs have better proof
 
 	// Empty means that the log has no record whose offset the WAL has assigned.
@@ -47,9 +49,6 @@ type LateLog struct {
 	Certain bool
 	// Ahead means that the log goes beyond the WAL, which has not assigned those offsets again.
 	Ahead bool
-	// Superseded means that the log goes beyond a WAL with records, which a rebuilt cluster has continued without it.
-	// If the log has evicted those offsets, nothing can show that its later records follow the WAL's.
-	Superseded bool
 	// Leads means that this replica is the elected leader.
 	Leads bool
 	// Forced means that a recovery or an accepted loss has decided to continue with the disks that are online.
@@ -80,8 +79,6 @@ func (l LateLog) Verdict() LateVerdict {
 	case l.Unread, l.Unanchored && !l.Forced:
 		return AwaitBucket
 	case l.Evicted && (l.Certain || l.Replaceable) && !l.Ahead: // a log that is ahead shows which offsets were assigned
-		return SetLogAside
-	case l.Superseded && l.Empty:
 		return SetLogAside
 	case l.Bucket == SameRecords, l.Bucket == Undecided && (l.Empty || l.Restored):
 		return KeepLog

@@ -70,27 +70,6 @@ func (s *State) nextClaim(ctx context.Context, b remote.Bucket, disk Disk) (clai
 	return claim, nil
 }
 
-// isSupersededIn reports whether a cluster has been rebuilt, and may have assigned offsets again, since a directory
-// last ran. entry is that of its node. The partitions of the last rebuild wait for a node that has not started yet.
-func (d Disk) isSupersededIn(claim *compare.Claim, entry Node) bool {
-	missed := claim.RebuildsSince(d.Claim)
-	if len(missed) == 0 || d.Claim == nil || !d.HasData {
-		return false
-	}
-	replaced := entry.Disk != "" && entry.Disk != d.ID
-	return replaced || d.Claim.ReuseIn(claim, missed[len(missed)-1].Offsets) != compare.NoReuse
-}
-
-// noteSuperseded updates the witness of a directory for a claim from nextClaim. It precedes recordClaim, which ends
-// the evidence.
-func (m *Member) noteSuperseded(disk *Disk, claim *compare.Claim) error {
-	if !disk.isSupersededIn(claim, *cmp.Or(m.State().Node(m.o.Node), &Node{})) {
-		return nil
-	}
-	disk.Witness.Doubted, disk.Witness.Superseded = disk.Stamp+1, disk.Stamp+1
-	return disk.SetStamp(disk.Stamp, disk.Witness)
-}
-
 // recordClaim stores a claim from nextClaim in the directory. A node on a full disk starts without that, unless the
 // claim begins a history of its own.
 func (m *Member) recordClaim(disk Disk, claim *compare.Claim) error {

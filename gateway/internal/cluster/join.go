@@ -71,7 +71,7 @@ func (m *Member) join(ctx context.Context, disk Disk) error {
 	}
 	topics := &mirror{Member: m}
 	if !m.o.Unchecked {
-		err = m.registerWithBucket(ctx, &disk)
+		err = m.registerWithBucket(ctx, disk)
 	} else if err = m.register(ctx, disk); err == nil {
 		topics.published, err = m.borrowPublished(ctx)
 	}
@@ -102,16 +102,16 @@ func (m *Member) join(ctx context.Context, disk Disk) error {
 	return m.await(ctx, func(*State) bool { return m.View() != nil })
 }
 
-func (m *Member) registerWithBucket(ctx context.Context, disk *Disk) error {
+func (m *Member) registerWithBucket(ctx context.Context, disk Disk) error {
 	if err := takeClaim(ctx, m.o.Store, m.o.Bucket, m.o.Node); err != nil {
 		return err
 	}
-	claim, err := m.State().nextClaim(ctx, m.o.Bucket, *disk)
+	claim, err := m.State().nextClaim(ctx, m.o.Bucket, disk)
 	if err != nil {
 		return err
 	}
 	first := !m.State().anyRunning()
-	if err := m.register(ctx, *disk); err != nil {
+	if err := m.register(ctx, disk); err != nil {
 		return err
 	}
 	if err := m.checkBucket(ctx, m.o.Bucket); err != nil {
@@ -122,10 +122,7 @@ func (m *Member) registerWithBucket(ctx context.Context, disk *Disk) error {
 			return err
 		}
 	}
-	if err := m.noteSuperseded(disk, claim); err != nil {
-		return err
-	}
-	return m.recordClaim(*disk, claim)
+	return m.recordClaim(disk, claim)
 }
 
 // awaitHeartbeats waits until each selected node has renewed or lost its lease, so that a node

@@ -30,8 +30,6 @@ type Witness struct {
 	Mixed bool `json:"mixed,omitempty"`
 	// Unskipped is the last Doubted after which the database may have assigned leader epochs again.
 	Unskipped int64 `json:"unskipped,omitempty"`
-	// Superseded is the last Doubted at which the directory had missed a rebuild; see Disk.isSupersededIn.
-	Superseded int64 `json:"superseded,omitempty"`
 }
 
 // lastStamp returns the highest stamp that the record knows of a node, whose entry n may be new.
@@ -46,7 +44,9 @@ func (s *State) examine(disk Disk, previous Node) (_ Witness, rolledBack bool) {
 	behind := last < w.Recorded && !dropped || s.Claim.isBehind(disk)
 	// Recorded lags by up to a lease, but a database that has not restarted has lost nothing.
 	unseen := w.Recorded > 0 && !w.Stopped && w.Incarnation != s.Verified
-	if behind || unseen {
+	// Another directory has raised the stamp since, which hides any rollback or rebuild.
+	replaced := previous.Disk != "" && previous.Disk != disk.ID && disk.HasData
+	if behind || unseen || replaced {
 		w.Doubted = disk.Stamp + 1
 	}
 	fresh := previous.Disk == "" && (s.rebuilt() || s.EmptyDisks) // a rebuild knows no node, and repeats no epoch
@@ -82,9 +82,6 @@ func (m *Member) Rollbacks() (doubted, certain int64) { return m.found.Doubted, 
 
 // Unskipped returns Witness.Unskipped, which only Join changes.
 func (m *Member) Unskipped() int64 { return m.found.Unskipped }
-
-// Superseded returns Witness.Superseded, which only Join changes.
-func (m *Member) Superseded() int64 { return m.found.Superseded }
 
 // NoteNewReplica makes the directory a witness of the current assignments now, instead of within a lease. It does
 // not block.

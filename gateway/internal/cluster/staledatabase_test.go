@@ -19,7 +19,7 @@ func TestDiskTellsARollbackFromOrdinaryStarts(t *testing.T) {
 		"crash":                   {entry: at(7), witness: crashed},
 		"released directory":      {state: State{Verified: "next"}, entry: at(2)},
 		"dropped stamp":           {entry: at(0), witness: crashed},
-		"replaced disk returns":   {entry: Node{Disk: "other", Stamp: 20}, witness: crashed},
+		"replaced disk returns":   {entry: Node{Disk: "other", Stamp: 20}, witness: stopped, doubted: true},
 		"removed node returns":    {state: State{Removed: map[tiers.NodeID]int64{0: 7}}, witness: crashed},
 		"database restart":        {state: State{Verified: "next"}, entry: at(7), witness: stopped},
 		"both have crashed":       {state: State{Verified: "next"}, entry: at(7), witness: crashed, doubted: true},
@@ -27,7 +27,7 @@ func TestDiskTellsARollbackFromOrdinaryStarts(t *testing.T) {
 		"rollback":                {entry: at(6), witness: stopped, doubted: true, rolledBack: true},
 		"rollback before joining": {witness: crashed, doubted: true, rolledBack: true},
 	} {
-		w, rolledBack := c.state.examine(Disk{ID: "disk", Stamp: 9, Witness: c.witness}, c.entry)
+		w, rolledBack := c.state.examine(Disk{ID: "disk", HasData: true, Stamp: 9, Witness: c.witness}, c.entry)
 		if rolledBack != c.rolledBack || (w.RolledBack > 0) != c.rolledBack || (w.Doubted > 0) != c.doubted {
 			t.Errorf("%s: got %+v, %t", name, w, rolledBack)
 		}
