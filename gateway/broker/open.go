@@ -275,6 +275,7 @@ func (h *host) deps(id partition.Identity) partition.Deps {
 		d.Rollbacks.Possible, d.Rollbacks.Certain = m.Rollbacks()
 		d.Rollbacks.Skipped = m.SkippedSinceRollback()
 		d.Rollbacks.Unskipped = m.Unskipped()
+		d.Rollbacks.Returned = m.Returned()
 		d.InSync = func() bool { return h.inSync(id.ID) }
 	}
 	return d

@@ -14,15 +14,20 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
+func (w *world) produceDated(p *partition, value string, ahead time.Duration) {
+	client := w.franz()
+	defer client.Close()
+	record := &kgo.Record{Topic: p.topic.name, Value: []byte(value), Timestamp: time.Now().Add(ahead)}
+	w.must(client.ProduceSync(w.ctx, record).FirstErr())
+}
+
 // loseAllButAnEvictedLog recovers a cluster from a backup that has only "first". The one replica has evicted the next
 // record too, and has "last" unless evictsAll is set. The nodes are then down.
-func (w *world) loseAllButAnEvictedLog(first *kgo.Record, evictsAll bool) *partition {
+func (w *world) loseAllButAnEvictedLog(ahead time.Duration, evictsAll bool) *partition {
 	w.start()
 	m := w.machines[0]
 	p := w.createOn("wal", settings{"diskless.enable": "true"}, m)
-	client := w.franz()
-	w.must(client.ProduceSync(w.ctx, first).FirstErr())
-	client.Close()
+	w.produceDated(p, "first", ahead)
 	backup := w.firstRound(m)
 	w.produce(p, "evicted")
 	w.uploadAll(p, 2)
@@ -42,30 +47,23 @@ func (w *world) loseAllButAnEvictedLog(first *kgo.Record, evictsAll bool) *parti
 	return p
 }
 
-// withEmptyDisk runs a node that is down on an empty data directory, and then gives it its own again.
-func (w *world) withEmptyDisk(m *machine, run func()) {
-	own := m.currentDisk().KillCopy()
-	w.wipeNodes(m)
-	w.startNodes(m)
-	run()
-	w.stopNodes(m)
-	m.crash(func(*mem.FS) *mem.FS { return own })
-}
-
 func TestEvictedLogOutlastsAStartWithoutIt(t *testing.T) {
 	for _, evictsAll := range []bool{false, true} {
-		for _, ahead := range []time.Duration{0, 30 * time.Minute} { // of the producer's clock
+		for _, ahead := range []time.Duration{0, 2 * time.Minute} { // of the producer's clock
 			t.Run(fmt.Sprint("evictsAll=", evictsAll, ",ahead=", ahead), func(t *testing.T) {
 				cluster.play(t, func(w *world) {
-					first := &kgo.Record{Topic: "wal", Value: []byte("first"), Timestamp: time.Now().Add(ahead)}
-					w.loseAllButAnEvictedLog(first, evictsAll)
+					w.loseAllButAnEvictedLog(ahead, evictsAll)
 					m := w.machines[0]
-					w.withEmptyDisk(m, func() {})
+					w.sleep(ahead)
+					w.withEmptyDisks(m)
 					w.startNodes(w.machines...)
 					w.sleep(time.Minute)
+					w.must(containing(checked(m.conditions())(w), "`strandline recover` on this machine"))
+					w.stopNodes(w.machines...)
+					(&fork{world: w}).recoverAndStart(nil)
 					w.equal(w.leading("wal").View().LogEnd, 3)
-					w.require(!m.shows("logs-set-aside"), "the log is set aside")
-					w.require(evictsAll || m.stores("last"), "the last record is gone")
+					_, served := w.keys("wal")[2]
+					w.equal(served, !evictsAll)
 				})
 			})
 		}
@@ -75,7 +73,7 @@ func TestEvictedLogOutlastsAStartWithoutIt(t *testing.T) {
 // The other partition makes the second recovery find other log ends than the first.
 func TestEvictedLogOutlastsTheWritesToAnotherPartition(t *testing.T) {
 	cluster.play(t, func(w *world) {
-		w.loseAllButAnEvictedLog(&kgo.Record{Topic: "wal", Value: []byte("first")}, false)
+		w.loseAllButAnEvictedLog(0, false)
 		m, others := w.machines[0], w.machines[1:]
 		w.startNodes(others...)
 		w.produce(w.createOn("other", settings{"diskless.enable": "true"}, others...), "other")
@@ -83,8 +81,8 @@ func TestEvictedLogOutlastsTheWritesToAnotherPartition(t *testing.T) {
 		w.dropDatabase()
 		(&fork{world: w}).recoverAndStart(nil)
 		w.sleep(time.Minute)
-		w.equal(w.leading("wal").View().LogEnd, 3)
-		w.require(!m.shows("logs-set-aside"), "the log is set aside")
+		_, served := w.keys("wal")[2]
+		w.require(served && !m.shows("logs-set-aside"), "the log is set aside")
 	})
 }
 
@@ -94,52 +92,106 @@ var continuations = map[string]func(*fork){
 	"in a segment": func(f *fork) {
 		f.produce(f.wal, "other")
 		f.uploadAll(f.wal, 2)
-		f.sleep(10 * time.Minute) // for the WAL to release it
+		f.sleep(time.Minute) // for the WAL to release it
+		f.equal(f.leading("wal").View().WAL.Start, 2)
 	},
 }
 
-// The logs have never had the records that they lack.
-func TestLogsFromTheBucketDoNotContinueAPromotedHistory(t *testing.T) {
+// One log has never had the records that it lacks, so only the topic's settings limit their timestamps.
+func TestLogFromTheBucketDoesNotContinueAPromotedHistory(t *testing.T) {
+	for name, prepare := range map[string]func(*fork){
+		"trimmed": func(f *fork) { checked(f.awaitLeader(f.wal).DeleteRecords(f.ctx, 2))(f.world) },
+		"whole":   func(*fork) {},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cluster.play(t, func(w *world) {
+				f := w.meetPromotedHistory(func(f *fork) {
+					f.upload("evicted", 2)
+					f.upload("evicted too", 3)
+					w.must(w.machines[0].configure(f.wal, settings{"message.timestamp.after.max.ms": "10000"}))
+					prepare(f)
+					w.sleep(time.Minute) // for the WAL to release the records
+					m := w.machines[2]
+					w.stopNodes(m)
+					w.wipeNodes(m)
+					w.startNodes(m)
+					w.sleep(time.Minute)
+				}, continuations["in the WAL"])
+				f.recoverAndStart(nil)
+				w.wantValues(f.wal, "first", "other")
+				w.equal(w.leading("wal").View().LogEnd, 2)
+			})
+		})
+	}
+}
+
+// The logs still have the first batch, which both histories share.
+func TestCompactedLogDoesNotContinueAPromotedHistory(t *testing.T) {
 	cluster.play(t, func(w *world) {
+		var p *partition
 		f := w.meetPromotedHistory(func(f *fork) {
-			f.upload("evicted", 2)
-			f.upload("evicted too", 3)
-			w.sleep(10 * time.Minute) // for the WAL to release them
-			for _, m := range w.machines {
-				w.stopNodes(m)
-				w.wipeNodes(m)
-				w.startNodes(m)
-				w.awaitInSync(f.classic, w.machines...)
-			}
-			w.equal(w.leading("wal").View().LocalLogStart, 3)
-		}, continuations["in the WAL"])
+			p = w.createOn("compacted", settings{
+				"cleanup.policy": "compact", "diskless.enable": "true", "message.timestamp.after.max.ms": "10000",
+			}, w.machines...)
+			w.connect(p).write(keyed("cold", "first"))
+			w.uploadAll(p, 1)
+			f.older = w.round()
+			w.connect(p).write(keyed("hot", "own value"))
+			w.connect(p).write(keyed("hot", "last value"))
+			w.uploadAll(p, 3)
+			leader := w.leaderOf(p)
+			w.await("the compaction", func() bool { return leader.compact(p) == nil && !leader.stores("own value") })
+			w.sleep(2 * time.Minute) // for the replicas
+		}, func(*fork) { w.connect(p).write(keyed("new", "other")) })
 		f.recoverAndStart(nil)
-		w.wantValues(f.wal, "first", "other")
-		w.equal(w.leading("wal").View().LogEnd, 2)
+		w.wantValues(p, "first", "other")
 	})
 }
 
-// The disk was stopped, and the one that has replaced it has a higher stamp, so no stamp shows the rollback.
-func TestReplacedDiskIsComparedWhenItReturns(t *testing.T) {
-	cluster.play(t, func(w *world) {
-		var late *mem.FS
-		m := w.machines[0]
-		f := w.restoreTogether(func(f *fork, _ *stores) {
+func TestEvictedLogOfASingleNodeDoesNotContinueAnotherHistory(t *testing.T) {
+	singleNode.play(t, func(w *world) {
+		f, restored := w.returnAfter(func(f *fork) {
+			f.produce(f.wal, "evicted")
+			f.uploadAll(f.wal, 2)
+			f.evictUploaded("wal")
 			f.produce(f.wal, "own")
-			w.awaitCopies("own", m)
-			w.stopNodes(m)
-			late = m.currentDisk().KillCopy()
-			w.startNodes(m)
-		})
-		w.discardNodes()
+		}, 0, continuations["in the WAL"])
 		w.bucket = memory.New()
-		f.recoverAndStart(f.older)
-		f.produce(f.wal, "other")
-		w.sleep(10 * time.Minute)
-		w.stopNodes(m)
-		m.crash(func(*mem.FS) *mem.FS { return late })
-		w.startNodes(m)
-		w.wantSetAside(m, "own")
+		w.dropDatabase()
+		f.recoverAndStart(restored)
+		w.wantValues(f.wal, "first", "other")
+	})
+}
+
+// The log has evicted its records, and ends where the other history's segment does. It must not keep its own times.
+func TestEvictedLogThatJoinsAnotherHistoryIsNotRefutedByIt(t *testing.T) {
+	cluster.play(t, func(w *world) {
+		var p *partition
+		f := w.meetPromotedHistory(func(f *fork) {
+			p = w.createOn("one", settings{"diskless.enable": "true"}, w.machines[0])
+			w.produce(p, "first")
+			w.uploadAll(p, 1)
+			f.older = w.round()
+			w.produce(p, "own")
+			w.uploadAll(p, 2)
+			w.evictUploaded("one")
+		}, func(*fork) {
+			w.produce(p, "other")
+			w.uploadAll(p, 2)
+			w.sleep(time.Minute) // for the WAL to release it
+		})
+		f.recoverAndStart(nil)
+		w.wantValues(p, "first", "other")
+		backup := w.round()
+		w.produceDated(p, "next", -time.Hour)
+		w.awaitCopies("next", w.machines[0])
+		w.sleep(lease)
+		w.crashNodes(w.machines...)
+		w.sleep(lease)
+		w.dropDatabase()
+		w.bucket = memory.New()
+		f.recoverAndStart(backup)
+		w.wantValues(p, "first", "other", "next")
 	})
 }
 

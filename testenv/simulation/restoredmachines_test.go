@@ -39,6 +39,9 @@ type restoreStory struct {
 	*fork
 	draw   *dice
 	onDisk []string // the keys on the disks that the operator keeps
+
+	// emptyLogLeads means that an election has seen only empty disks, and one of them has stayed in sync.
+	emptyLogLeads bool
 }
 
 // machineHistory is what one of the two machines has acknowledged, and what is left of it.

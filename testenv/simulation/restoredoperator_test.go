@@ -99,9 +99,15 @@ func (s *restoreStory) recoverFromAny(own, other *machineHistory) {
 		s.applyRecover(recoverOn(emptied, nil))
 	}
 	s.own.setLost(false)
+	unmounted := !s.single() && s.draw.oneIn(2)
+	if unmounted {
+		s.note("the nodes start once without their volumes")
+		s.emptyLogLeads = emptied != nil
+		s.withEmptyDisks(slices.DeleteFunc(slices.Clone(s.machines), func(m *machine) bool { return m == emptied })...)
+	}
 	s.startOrReplace(s.machines...)
 	s.sleep(time.Minute) // for the elections and the repairs
-	if refusal != nil {
+	if refusal != nil || unmounted {
 		s.openOfflinePartitions()
 	}
 	s.checkServed(own, other, own.mayPassForOlder && meetsOther)
@@ -178,7 +184,7 @@ func (s *restoreStory) startOrReplace(machines ...*machine) {
 // openOfflinePartitions follows the status after a rebuild, which keeps less than a recovery does.
 func (s *restoreStory) openOfflinePartitions() {
 	for _, m := range s.machines {
-		if conditions, _ := m.conditions(); containing(conditions, "run `strandline recover` on this machine") == nil {
+		if conditions, _ := m.conditions(); containing(conditions, "run `strandline recover`") == nil {
 			s.stopNodes(s.machines...)
 			s.applyRecover(recoverOn(m, nil))
 			s.startNodes(s.machines...)
@@ -209,7 +215,8 @@ func (s *restoreStory) checkServed(own, other *machineHistory, byPartition bool)
 	for _, key := range s.onDisk {
 		if !slices.Contains(served, key) {
 			s.require(slices.Contains(kept, key), "the last copy of %s is deleted", key)
-			s.require(!isOwn || byPartition, "%s is on a disk, but the nodes serve only %v", key, served)
+			discarded := s.emptyLogLeads && strings.Contains(key, "classic")
+			s.require(!isOwn || byPartition || discarded, "%s is on a disk, but the nodes serve only %v", key, served)
 		}
 	}
 }

@@ -10,18 +10,18 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// recordEvicted stores the leader epochs and the times of the offsets below the start of the local log. A full disk
-// must still evict, so a failure is only logged, and the next eviction or start repeats the write.
-func (l *Log) recordEvicted(times EvictedTimes) {
-	next, start := l.integrity, l.LocalLogStart()
-	next.Evicted, next.EvictedEnd, next.Times = "", 0, times
+// recordEvicted stores the leader epochs and the evictedTimes below the start of the local log. A full disk must still
+// evict, so a failure is only logged, and the next eviction or start makes up for it.
+func (l *Log) recordEvicted(start tiers.Offset) {
+	l.times = l.currentTimes()
+	next := l.integrity
+	next.Evicted, next.EvictedEnd, next.Times = "", 0, l.times
 	if epochs := l.lineage.TruncateEnd(start); start > l.LogStart() && len(epochs) > 0 {
 		next.Evicted, next.EvictedEnd = string(encodeEpochs(epochs)), start
 	}
-	if next.Evicted == l.integrity.Evicted && next.EvictedEnd == l.integrity.EvictedEnd && times == l.integrity.Times {
+	if next.Evicted == l.integrity.Evicted && next.EvictedEnd == l.integrity.EvictedEnd && l.times == l.integrity.Times {
 		return
 	}
-	l.integrity.Times = times // a later write must cover these offsets, even if this one fails
 	if err := l.writeState(integrityFile, next); err != nil {
 		l.o.Log.Warn("failed to record the leader epochs and timestamps of evicted segments", "err", err)
 		return

@@ -1,59 +1,70 @@
 package local
 
-// A log that has evicted an offset cannot compare its record with another copy. It still knows how late that record
-// can have been dated, so a copy with a later timestamp is from another history.
+// A log cannot compare a record that eviction or compaction has removed with another copy. It still knows how late
+// that record can have been dated, so a copy with a later timestamp is from another history.
 
 import (
+	"math"
+	"time"
+
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// EvictedTimes limits the timestamps of the records that a log has evicted. The zero value covers no offset.
-type EvictedTimes struct {
-	From tiers.Offset `json:"from"`
-	End  tiers.Offset `json:"end"`
-	// Latest is at least every timestamp in [From, End), even of the records that compaction has removed. It is also at
-	// least the time of the last eviction, which allows for records that the log has never had.
-	Latest int64 `json:"latest"`
+// evictedTimes says that no record below End is dated after Latest. It counts only while the local log starts at End.
+type evictedTimes struct {
+	End    tiers.Offset `json:"end"`
+	Latest int64        `json:"latest"`
 }
 
-// EvictedTimes returns what the log knows about the offsets before LocalLogStart.
-func (l *Log) EvictedTimes() EvictedTimes {
-	times, start := l.integrity.Times, l.LocalLogStart()
-	if times.End != start { // a crash, a repair or an earlier release has moved the start
-		times.From, times.End = start, start
+// LatestTimestamp returns a limit for the timestamps of all records up to the log end, including evicted ones. It is
+// at least the time of the last eviction, and math.MaxInt64 if no limit is known.
+func (l *Log) LatestTimestamp() int64 { return max(l.currentTimes().Latest, l.latestIn(l.segs)) }
+
+// currentTimes covers the offsets below the local log. After a restart, a repair, a crash or an earlier release, the
+// log has not counted their timestamps.
+func (l *Log) currentTimes() evictedTimes {
+	times, start := l.times, l.LocalLogStart()
+	if times.End != start {
+		return evictedTimes{End: start, Latest: max(times.Latest, l.latestAllowed(l.o.Now()))}
 	}
 	return times
 }
 
-// noteRemoval raises the limit for segments whose records are about to be removed.
-func (l *Log) noteRemoval(segments []*segment) {
+// latestAllowed is the limit for any record that was written until a time.
+func (l *Log) latestAllowed(until time.Time) int64 {
+	if l.o.Config.TimestampAfter == 0 {
+		return math.MaxInt64
+	}
+	return until.Add(l.o.Config.TimestampAfter).UnixMilli()
+}
+
+// latestIn is the limit for some segments, including the records that a rewrite has removed from them.
+func (l *Log) latestIn(segments []*segment) (latest int64) {
 	for _, s := range segments {
-		l.integrity.Times.Latest = max(l.integrity.Times.Latest, s.facts(s.base).MaxTimestamp)
+		facts := s.facts(tiers.NoOffset)
+		latest = max(latest, facts.MaxTimestamp)
+		if facts.SwappedCRC != 0 {
+			latest = max(latest, l.latestAllowed(facts.Modified))
+		}
 	}
+	return latest
 }
 
-// timesWithout returns the EvictedTimes that follow an eviction of the first n segments.
-func (l *Log) timesWithout(n int) EvictedTimes {
-	l.noteRemoval(l.segs[:n])
-	times := l.EvictedTimes()
-	times.End, times.Latest = l.segs[n].base, max(times.Latest, l.o.Now().UnixMilli())
-	return times
-}
-
-func (st Start) evictedTimes() (unknown EvictedTimes) {
-	if st.Latest == 0 || st.LogStart == st.At {
-		return unknown
-	}
-	return EvictedTimes{From: st.LogStart, End: st.At, Latest: st.Latest}
+// noteEvicted extends the times to the first n segments, which are about to leave the log. The clock covers records
+// that they have lacked, as after an accepted loss.
+func (l *Log) noteEvicted(n int) {
+	latest := max(l.currentTimes().Latest, l.latestIn(l.segs[:n]), l.o.Now().UnixMilli())
+	l.times = evictedTimes{End: l.segs[n].base, Latest: latest}
 }
 
 // forgetEvictedTimes precedes a restart, after which the same offsets can name other records.
 func (l *Log) forgetEvictedTimes() error {
-	if l.integrity.Times == (EvictedTimes{}) {
+	l.times = evictedTimes{}
+	if l.integrity.Times == l.times {
 		return nil
 	}
 	next := l.integrity
-	next.Times = EvictedTimes{}
+	next.Times = l.times
 	if err := l.o.Disk.ForDeletion(func() error { return l.writeState(integrityFile, next) }); err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package local
 
 import (
+	"math"
 	"testing"
 	"time"
 
@@ -9,47 +10,57 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 )
 
-// addSegment appends a closed segment with one record that is dated ahead of the clock, and returns its timestamp.
-func (n *node) addSegment(ahead time.Duration) int64 {
+const allowedAhead = time.Hour
+
+func newDatedNode(t *testing.T, disk *mem.FS) *node {
+	t.Helper()
+	n := newNode(t, disk)
+	n.conf.TimestampAfter = allowedAhead
+	n.open()
+	return n
+}
+
+// addSegment appends a closed segment with one record that is dated ahead of the clock.
+func (n *node) addSegment(ahead time.Duration) {
 	n.t.Helper()
-	timestamp := n.clock.now().Add(ahead).UnixMilli()
-	b, err := plain(0).Build(recs(n.log.LogEnd(), 1, 20, timestamp))
+	b, err := plain(0).Build(recs(n.log.LogEnd(), 1, 20, n.clock.now().Add(ahead).UnixMilli()))
 	must(n.t, err)
 	must(n.t, put(n.log, b))
 	must(n.t, n.log.Roll())
 	must(n.t, n.log.Sync())
-	return timestamp
 }
 
-func (n *node) wantTimes(want EvictedTimes) {
+// wantLatest requires a limit that is ahead of the clock, and that it stays when the log opens later.
+func (n *node) wantLatest(ahead time.Duration) {
 	n.t.Helper()
-	if got := n.log.EvictedTimes(); got != want {
-		n.t.Fatalf("got %+v, want %+v", got, want)
+	want := n.clock.now().Add(ahead).UnixMilli()
+	if got := n.log.LatestTimestamp(); got != want {
+		n.t.Fatalf("got %d, want %d", got, want)
 	}
-	if got := n.losePower().EvictedTimes(); got != want {
-		n.t.Fatalf("after a power failure: got %+v, want %+v", got, want)
+	n.clock.t = n.clock.t.Add(time.Second)
+	if got := n.losePower().LatestTimestamp(); got != want {
+		n.t.Fatalf("after a power failure: got %d, want %d", got, want)
 	}
+	n.clock.t = n.clock.t.Add(-time.Second)
 }
 
-func TestEvictedTimesCoverEveryRecordAndTheClock(t *testing.T) {
-	n := newNode(t, mem.New())
-	n.open()
-	n.addSegment(-time.Hour)
-	future := n.addSegment(time.Hour)
-	n.addSegment(0)
-	n.wantTimes(EvictedTimes{})
-
+func TestLatestTimestampCoversEveryRecordAndEviction(t *testing.T) {
+	n := newDatedNode(t, mem.New())
+	n.addSegment(-time.Minute)
+	n.wantLatest(-time.Minute)
 	must(t, n.log.DropBefore(1))
-	n.wantTimes(EvictedTimes{End: 1, Latest: n.clock.now().UnixMilli()})
+	n.wantLatest(0)
+
+	n.addSegment(time.Minute)
+	n.addSegment(0)
 	must(t, n.log.DropBefore(2))
 	must(t, n.log.DropBefore(3))
-	n.wantTimes(EvictedTimes{End: 3, Latest: future})
+	n.wantLatest(time.Minute)
 }
 
-func TestEvictedTimesCoverWhatCompactionHasRemoved(t *testing.T) {
-	n := newNode(t, mem.New())
-	n.open()
-	future := n.addSegment(time.Hour)
+func TestLatestTimestampCoversWhatCompactionHasRemoved(t *testing.T) {
+	n := newDatedNode(t, mem.New())
+	n.addSegment(time.Minute)
 	kept := add(t, n.log, 0, 1)
 	must(t, n.log.Roll())
 	s := n.log.Snapshot()
@@ -62,45 +73,46 @@ func TestEvictedTimesCoverWhatCompactionHasRemoved(t *testing.T) {
 	must(t, n.log.Swap(c))
 	c.Close()
 
-	must(t, n.losePower().DropBefore(2))
-	n.wantTimes(EvictedTimes{End: 2, Latest: future})
+	must(t, n.log.DropBefore(2))
+	n.wantLatest(allowedAhead)
 }
 
-func TestRestartReplacesTheEvictedTimes(t *testing.T) {
-	for name, c := range map[string]struct {
-		latest int64
-		want   EvictedTimes
-	}{
-		"unknown": {want: EvictedTimes{From: 1, End: 1}},
-		"known":   {latest: 7, want: EvictedTimes{End: 1, Latest: 7}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			n := newNode(t, mem.New())
-			n.open()
-			n.addSegment(0)
-			must(t, n.log.DropBefore(1))
-			must(t, n.log.Restart(Start{At: 1, Latest: c.latest}))
-			n.wantTimes(c.want)
-		})
+func TestLatestTimestampCoversWhatALogHasNeverHad(t *testing.T) {
+	n := newDatedNode(t, mem.New())
+	must(t, n.log.Restart(Start{At: 5}))
+	n.wantLatest(allowedAhead)
+
+	n.log.Configure(Config{})
+	must(t, n.log.Restart(Start{At: 6}))
+	if got := n.log.LatestTimestamp(); got != math.MaxInt64 {
+		t.Errorf("without a limit for new records: got %d", got)
 	}
 }
 
-// Both histories have evicted offset 0, so only the order of the writes keeps the times of one from the other.
-func TestInterruptedRestartLeavesNoEvictedTimes(t *testing.T) {
-	disk := mem.New()
-	n := newNode(t, disk)
-	n.open()
-	n.addSegment(0)
-	n.addSegment(0)
-	must(t, n.log.DropBefore(1))
-	var crashes []*mem.FS
-	disk.OnOp(func(fsys.Op) { crashes = append(crashes, disk.KillCopy(), disk.SyncedCopy()) })
-	must(t, n.log.Restart(Start{At: 1}))
-	disk.OnOp(nil)
+// The restart ends at the offset up to which the log had evicted, but in another history.
+func TestNoCrashLowersTheLatestTimestamp(t *testing.T) {
+	for name, c := range map[string]struct {
+		step func(*Log) error
+		want time.Duration // once the second record is gone
+	}{
+		"eviction": {func(l *Log) error { return l.DropBefore(2) }, time.Minute},
+		"restart":  {func(l *Log) error { return l.Restart(Start{At: 1}) }, allowedAhead},
+	} {
+		disk := mem.New()
+		n := newDatedNode(t, disk)
+		n.addSegment(0)
+		n.addSegment(time.Minute)
+		must(t, n.log.DropBefore(1))
+		var crashes []*mem.FS
+		disk.OnOp(func(fsys.Op) { crashes = append(crashes, disk.KillCopy(), disk.SyncedCopy()) })
+		must(t, c.step(n.log))
+		disk.OnOp(nil)
 
-	for i, left := range crashes {
-		if l := newNode(t, left).open(); l.LogEnd() == 1 && l.EvictedTimes().From < 1 {
-			t.Fatalf("crash %d: got %+v", i, l.EvictedTimes())
+		for i, left := range crashes {
+			l := newDatedNode(t, left).log
+			if got := l.LatestTimestamp(); l.LocalLogStart() == l.LogEnd() && got < n.clock.now().Add(c.want).UnixMilli() {
+				t.Errorf("%s, crash %d: got %d", name, i, got)
+			}
 		}
 	}
 }

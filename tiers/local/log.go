@@ -21,6 +21,8 @@ type Config struct {
 	// ProducerExpiry is how long the state of an idle producer is kept (producer.id.expiration.ms).
 	// Zero means 24 hours.
 	ProducerExpiry time.Duration
+	// TimestampAfter is how far ahead a new record can be dated (message.timestamp.after.max.ms). Zero means no limit.
+	TimestampAfter time.Duration
 }
 
 // Options configure Open.
@@ -73,7 +75,6 @@ type Start struct {
 	At        tiers.Offset  // LocalLogStart and LogEnd
 	Lineage   tiers.Lineage // of [LogStart, At)
 	Producers []byte        // producer snapshot at At, in Kafka's format; may be empty
-	Latest    int64         // EvictedTimes.Latest of [LogStart, At), or 0 if that is unknown
 }
 
 // Recovery describes the state in which Open found the log.
@@ -137,6 +138,7 @@ type Log struct {
 	end     tiers.Offset
 
 	integrity integrity
+	times     evictedTimes // ahead of integrity.Times if a write has failed
 
 	dirty     *handle // of the active segment, while it has unsynced bytes
 	staysOpen bool    // it counts against Disk.unsyncedLeft

@@ -22,7 +22,7 @@ type integrity struct {
 	Evicted    string       `json:"earlier_epochs,omitempty"`
 	EvictedEnd tiers.Offset `json:"earlier_end,omitempty"`
 
-	Times EvictedTimes `json:"earlier_times,omitzero"`
+	Times evictedTimes `json:"earlier_times,omitzero"`
 }
 
 // skip returns the first offset from o on that was not skipped on purpose.

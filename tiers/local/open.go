@@ -71,7 +71,8 @@ func Open(o Options) (*Log, Recovery, error) {
 		}
 		return nil, p.rec, err
 	}
-	l.recordEvicted(l.integrity.Times)
+	l.times = l.integrity.Times
+	l.recordEvicted(l.LocalLogStart())
 	p.rec.Clean = p.rec.Scanned == 0 && p.rec.RebuiltIndexes == 0
 	return l, p.rec, nil
 }

@@ -59,7 +59,6 @@ func (l *Log) install(op string, c *Cleaned, first, next int) error {
 	if err := l.leaveJournal(); err != nil {
 		return l.fail(op, err)
 	}
-	l.noteRemoval(l.segs[first:next])
 	if err := l.recordSkip(c.seg.next, c.end); err != nil {
 		return l.fail(op, err)
 	}

@@ -171,7 +171,7 @@ func (l *Log) Restart(st Start) error {
 	if err := l.endRestart(); err != nil {
 		return l.fail("restart", err)
 	}
-	l.recordEvicted(st.evictedTimes())
+	l.recordEvicted(st.At)
 	return nil
 }
 
@@ -279,9 +279,9 @@ func (l *Log) DropBefore(o tiers.Offset) error {
 		}
 	}
 	if n > 0 {
-		times := l.timesWithout(n)
+		l.noteEvicted(n)
 		l.setSegments(slices.Clone(l.segs[n:]))
-		l.recordEvicted(times)
+		l.recordEvicted(l.LocalLogStart())
 	}
 	if err != nil {
 		return tiers.E(tiers.StorageFailed, "drop", l.place, "%w", err)

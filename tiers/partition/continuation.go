@@ -53,9 +53,10 @@ type continuationState struct {
 	Compared int64 `json:"compared,omitempty"` // the last Rollbacks.Possible whose verdict is final
 	Followed int64 `json:"followed,omitempty"` // the last Rollbacks.needingProof that noteFollowed has recorded
 	Classic  int64 `json:"classic,omitempty"`  // the last Rollbacks.Possible that applyPrecaution has handled
+	Returned int64 `json:"returned,omitempty"` // the last Rollbacks.Returned that has set Before
 	// Before is where a classic log ended when it became the leader's after a certain rollback. The other replicas count
 	// as in sync without those records, so one of them can take over before it has copied them. It is also set for a
-	// follower whose last records no other copy had.
+	// follower whose last records no other copy had, and for a log that had been replaced.
 	Before tiers.Offset `json:"before,omitempty"`
 	// LedUnproven is where a classic log ended when it began to lead without the proof that a follower would have needed.
 	LedUnproven tiers.Offset `json:"led_unproven,omitempty"`
@@ -210,7 +211,7 @@ func (s *state) setAsideWith(at tiers.Offset, truncate func(tiers.Offset) error)
 	if err := s.saveFrom(at); err != nil {
 		return err
 	}
-	s.history = newHistory(s.newID())
+	s.history, s.continued.Before = newHistory(s.newID()), min(s.continued.Before, at)
 	s.incarnation++
 	s.damage.SetLocal(at, noLimit, nil)
 	if at < s.local.LocalLogStart() {

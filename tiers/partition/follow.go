@@ -187,6 +187,10 @@ func (s *state) moved(op string, sent Position) error {
 // election. Their offsets are then reused, so reads of the old records fail (T7, H12).
 func (s *state) onCut(to tiers.Offset) error {
 	was := s.committed
+	if s.savesFrom(to) && s.compactedAgainst(to) { // what is left would lack the earlier records of those keys
+		s.doubt = refuted
+		return nil
+	}
 	if err := s.saveBeforeCut(to); err != nil {
 		return s.diskFailed("set records aside", err)
 	}

@@ -169,6 +169,7 @@ func (s *state) reconcile(o opening) error {
 	if err != nil {
 		return err
 	}
+	s.noteReturned(o.deps.Rollbacks)
 	s.noteInSync(len(s.id.InSync))
 	if s.id.Leads() {
 		err := s.lead(o, uncompared)

@@ -29,6 +29,8 @@ type Rollbacks struct {
 	Skipped tiers.LeaderEpoch
 	// Unskipped is the last Possible after which the database may have assigned leader epochs again.
 	Unskipped int64
+	// Returned is the last Possible at which another data directory had run as the node meanwhile.
+	Returned int64
 }
 
 // needingProof returns the last rollback after which a follower's classic log stays only with proof.
@@ -66,6 +68,18 @@ func (s *state) uncomparedRollback(o opening) (bool, error) {
 	}
 	_, err := s.local.ContinuationCheckpoint(&s.continued)
 	return s.id.Leader >= 0 && s.continued.Followed < o.deps.Rollbacks.Certain, err
+}
+
+// noteReturned makes a classic log that has been replaced keep a copy of what it truncates. A recovery may have taken
+// the empty replicas of an unmounted volume for all that was left, so nobody has chosen to give those records up.
+func (s *state) noteReturned(r Rollbacks) {
+	if s.continued.Returned >= r.Returned {
+		return
+	}
+	s.continued.Returned, s.continued.Before = r.Returned, s.local.LogEnd()
+	if err := s.local.SetContinuationCheckpoint(s.continued); err != nil { // the next opening repeats it
+		s.log.Warn("failed to record that the local log had been replaced", "err", err)
+	}
 }
 
 // precedes reports whether the leader epoch is earlier than the last record of a log.
@@ -119,13 +133,18 @@ func (s *state) noteFollowed(r Rollbacks) error {
 	return s.local.SetContinuationCheckpoint(s.continued)
 }
 
+// savesFrom reports whether a truncation would remove records from before a rollback.
+func (s *state) savesFrom(to tiers.Offset) bool {
+	return to < min(s.continued.Before, s.local.LogEnd())
+}
+
 // saveBeforeCut keeps a copy of the records from before a rollback that a truncation is about to remove.
 func (s *state) saveBeforeCut(to tiers.Offset) error {
-	if to >= min(s.continued.Before, s.local.LogEnd()) {
+	if !s.savesFrom(to) {
 		return nil
 	}
-	s.log.Error("setting aside records that the leader has lost in a rollback; the saved files may have their only copy",
-		"from_offset", to, "end_offset", s.local.LogEnd())
+	s.log.Error("setting aside records that the leader has lost in a rollback or a recovery; the saved files may have "+
+		"their only copy", "from_offset", to, "end_offset", s.local.LogEnd())
 	if err := s.saveFrom(max(to, s.local.LocalLogStart())); err != nil {
 		return err
 	}

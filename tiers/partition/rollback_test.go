@@ -55,30 +55,29 @@ func TestMarkersDifferByTheirOutcome(t *testing.T) {
 }
 
 func TestOnlyALaterRecordRefutesAnEvictedLog(t *testing.T) {
-	evicted := local.EvictedTimes{From: 1, End: 4, Latest: 100}
 	own := probe{sample: sample{Header: batch.Header{Count: 1, MaxTimestamp: 100}}}
 	later, lost := own, probe{absent: local.Range{From: 2, To: 4}}
 	later.MaxTimestamp++
-	marker := later
+	marker, future := later, later
+	future.MaxTimestamp = 201
 	marker.Attributes = 1 << 5
 	for name, c := range map[string]struct {
 		bucket []probe // by offset
-		want   plan.Likeness
+		want   bool
 	}{
-		"its own records":        {[]probe{own, own, own}, plan.Undecided},
-		"a later record":         {[]probe{own, own, later}, plan.OtherRecords},
-		"a later marker":         {[]probe{own, own, marker}, plan.Undecided},
-		"before a marker":        {[]probe{own, later, marker}, plan.OtherRecords},
-		"before a lost object":   {[]probe{own, later, lost, lost}, plan.OtherRecords},
-		"before the known times": {[]probe{later, marker}, plan.Undecided},
-		"after the known times":  {[]probe{own, own, own, own, later}, plan.Undecided},
+		"its own records":      {[]probe{own, own, own}, false},
+		"a later record":       {[]probe{own, own, later}, true},
+		"a later marker":       {[]probe{own, own, marker}, false},
+		"before a marker":      {[]probe{own, later, marker}, true},
+		"before a lost object": {[]probe{own, later, lost, lost}, true},
+		"before the tail":      {[]probe{later, marker}, false},
+		"dated in the future":  {[]probe{own, own, future}, false},
 	} {
-		tail := localTail{offsets: local.Range{To: tiers.Offset(len(c.bucket))}}
-		got, err := tail.compareEvicted(t.Context(), evicted, func(_ context.Context, at tiers.Offset) (probe, error) {
-			return c.bucket[at], nil
-		})
+		tail := localTail{offsets: local.Range{From: 1, To: tiers.Offset(len(c.bucket))}}
+		source := func(_ context.Context, at tiers.Offset) (probe, error) { return c.bucket[at], nil }
+		got, err := tail.isOutdated(t.Context(), 100, time.UnixMilli(200), source)
 		if got != c.want || err != nil {
-			t.Errorf("%s: got %d, %v, want %d", name, got, err, c.want)
+			t.Errorf("%s: got %t, %v, want %t", name, got, err, c.want)
 		}
 	}
 }

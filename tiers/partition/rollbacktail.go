@@ -8,6 +8,7 @@ import (
 	"context"
 	"slices"
 	"sort"
+	"time"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
@@ -226,29 +227,36 @@ func (t localTail) compare(ctx context.Context, source probeSource) (comparison,
 	return c, ctx.Err() // a digest may have been interrupted
 }
 
-// compareEvicted compares the other copy's last batch of records among the evicted offsets of the tail. Its timestamp
-// can refute the log, but not prove it. Markers do not count, since an accepted loss adds them at old offsets.
-func (t localTail) compareEvicted(
-	ctx context.Context, evicted local.EvictedTimes, source probeSource,
-) (_ plan.Likeness, err error) {
-	from, end := max(t.offsets.From, evicted.From), min(t.offsets.To, evicted.End)
-	for probes := 0; probes < maxProbes && from < end; probes++ {
+// removedAfter restricts a tail to the offsets after a common one whose records eviction or compaction has removed.
+func (t localTail) removedAfter(common tiers.Offset) localTail {
+	t.offsets.From = max(t.offsets.From, common+1)
+	if !t.swapped(local.Range{From: t.offsets.To - 1, To: t.offsets.To}) {
+		t.offsets.To = min(t.offsets.To, t.files.Start())
+	}
+	return t
+}
+
+// isOutdated reports whether the other copy's last batch in the tail is dated after latest, and so has never been in
+// the log. A timestamp in the future shows nothing. Nor does a marker, which an accepted loss can add at an old offset.
+func (t localTail) isOutdated(
+	ctx context.Context, latest int64, now time.Time, source probeSource,
+) (_ bool, err error) {
+	end := t.offsets.To
+	for probes := 0; probes < maxProbes && t.offsets.From < end; probes++ {
 		var other probe
 		t.opening.outside(func() { other, err = source(ctx, end-1) })
 		switch {
 		case err != nil:
-			return plan.Undecided, err
+			return false, err
 		case other.absent.From < other.absent.To:
 			end = other.absent.From
 		case other.Count == 0 || other.Control():
 			end--
-		case other.MaxTimestamp > evicted.Latest:
-			return plan.OtherRecords, nil
 		default:
-			return plan.Undecided, nil
+			return latest < other.MaxTimestamp && other.MaxTimestamp <= now.UnixMilli(), nil
 		}
 	}
-	return plan.Undecided, nil
+	return false, nil
 }
 
 // lastBatch returns the last batch with records that begins below end, or the zero value.

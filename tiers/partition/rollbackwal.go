@@ -84,8 +84,8 @@ type compareJob struct {
 	authority view.Authority
 	summed    map[tiers.SegmentID]bool
 	certain   bool
-	evicted   local.EvictedTimes
-	ahead     bool // see continuationState
+	latest    int64 // local.Log.LatestTimestamp
+	ahead     bool  // see continuationState
 	walEnd    tiers.Offset
 	recreate  rebuildJob // of the whole log
 }
@@ -96,7 +96,7 @@ func (s *state) newCompareJob() compareJob {
 	return compareJob{
 		tokens: s.tokens(), id: s.id, log: s.wal.log, authority: s.authority(), summed: summed,
 		certain: s.certainRollback(), ahead: s.continued.Ahead, walEnd: s.continued.WALEnd,
-		evicted: s.local.EvictedTimes(), recreate: s.newRebuildJob(tiers.NoOffset),
+		latest: s.local.LatestTimestamp(), recreate: s.newRebuildJob(tiers.NoOffset),
 	}
 }
 
@@ -130,8 +130,11 @@ func (j compareJob) gather(ctx context.Context, d Deps, own localTail, askDisks 
 	bucket.summed = j.summed
 	r := compareDone{compareJob: j}
 	r.bucket, r.err = tail.compare(ctx, bucket.probe)
-	if r.err == nil && r.bucket.at == tiers.NoOffset && status.Published < own.logEnd {
-		r.bucket.found, r.err = tail.compareEvicted(ctx, j.evicted, bucket.probe)
+	if r.err == nil && r.bucket.found != plan.OtherRecords && status.Published < own.logEnd {
+		var later bool
+		if later, r.err = tail.removedAfter(r.bucket.common).isOutdated(ctx, j.latest, d.Now(), bucket.probe); later {
+			r.bucket.found = plan.OtherRecords
+		}
 	}
 	moved := j.ahead && status.End > j.walEnd
 	evidence := plan.LateLog{
@@ -165,7 +168,8 @@ var errUnanchored = errors.New("the log has evicted its records and may be from 
 func (j compareJob) replaceable(ctx context.Context, cache *remote.Cache, own localTail) (bool, error) {
 	r, end := j.recreate, own.logEnd
 	last, where := r.Tiers.Remote.Find(end-1, j.authority.Between(j.authority.Start, noLimit))
-	if where == remoteindex.Covered && last.Segment.End == end { // as for an idle partition after a power failure
+	fits := where == remoteindex.Covered && last.Segment.End == end && last.Segment.MaxTimestamp <= j.latest
+	if fits { // as for an idle partition after a power failure
 		meta, err := cache.Meta(ctx, last.Segment)
 		producers, unread := own.files.Producers(end)
 		if cmp.Or(err, unread) == nil && bytes.Equal(producers, meta.Producers) {

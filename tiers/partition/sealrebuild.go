@@ -84,12 +84,6 @@ func (r rebuildDone) apply(s *state) error {
 	} else if r.Plan.RestoresProducers() {
 		start.Producers = r.Anchor.Producers
 	}
-	if !s.compacted() { // otherwise the latest record may be gone
-		start.Latest = s.now().UnixMilli()
-		for row := range r.Tiers.Remote.All() {
-			start.Latest = max(start.Latest, row.MaxTimestamp)
-		}
-	}
 	s.incarnation++
 	if err := s.local.Restart(start); err != nil || r.Anchor == nil {
 		return err

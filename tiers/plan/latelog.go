@@ -18,7 +18,7 @@ const (
 // LateLog is the evidence about the object-first records of a disk that may be from before a rollback.
 type LateLog struct {
 	// Bucket is that of its batches, or of the checksums and index entries of its lost objects. It is also OtherRecords
-	// if the log has evicted the bucket's last offset, and has had no record as late as the bucket's.
+	// if the log has removed its record at the bucket's last offset, and has had none with as late a timestamp.
 	Bucket Likeness
 	Disks  Likeness // of the other replicas whose own logs have better proof
 

@@ -44,6 +44,16 @@ func (c Claim) isBehind(d Disk) bool {
 	return c.missesStartOf(d) || d.ranUnder(c) && c.marks().BeganBehind(d.Claim.Marks, d.Claim.Reached)
 }
 
+// succeeds reports whether a recovery has made the database from the one under which a directory last ran. It then
+// assigns none of that one's offsets again, although its stamps have begun anew.
+func (s *State) succeeds(d Disk) bool {
+	if d.Claim == nil || !s.rebuilt() || d.ranUnder(s.Claim) || s.Claim.missesStartOf(d) {
+		return false
+	}
+	claim := s.Claim.Remembered()
+	return claim.Knows(d.Claim.Holder) && len(claim.RebuildsSince(d.Claim)) == 0
+}
+
 // CheckHistory returns an error if a directory has diverged from the cluster's bucket.
 func (s Inspection) CheckHistory(ctx context.Context, b remote.Bucket, disk Disk) error {
 	_, err := s.nextClaim(ctx, b, disk)

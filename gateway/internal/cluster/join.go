@@ -234,7 +234,8 @@ func (m *Member) openSession(ctx context.Context, disk Disk) (err error) {
 			"set aside, and `strandline status` shows them")
 	}
 	if previous.Disk != disk.ID || rolledBack {
-		if err := disk.Adopt(topics, rolledBack || previous.Disk == "" && m.State().rebuilt()); err != nil {
+		outdated := rolledBack || disk.returnsTo(previous) || previous.Disk == "" && m.State().rebuilt()
+		if err := disk.Adopt(topics, outdated); err != nil {
 			return err
 		}
 	}
@@ -245,6 +246,9 @@ func (m *Member) openSession(ctx context.Context, disk Disk) (err error) {
 	}
 	switch {
 	case previous.Disk == "":
+	case disk.returnsTo(previous):
+		m.o.Log.Warn("node has returned to an earlier data directory; its replicas are out of sync until they catch " +
+			"up, and set aside the records that their leaders lack")
 	case previous.Disk != disk.ID:
 		m.o.Log.Warn("node has a new data directory; its replicas are out of sync until they catch up")
 	case diskLost:

@@ -30,10 +30,15 @@ type Witness struct {
 	Mixed bool `json:"mixed,omitempty"`
 	// Unskipped is the last Doubted after which the database may have assigned leader epochs again.
 	Unskipped int64 `json:"unskipped,omitempty"`
+	// Returned is the last Doubted at which another directory had run as the node meanwhile.
+	Returned int64 `json:"returned,omitempty"`
 }
 
 // lastStamp returns the highest stamp that the record knows of a node, whose entry n may be new.
 func (s *State) lastStamp(n Node) int64 { return max(n.Stamp, s.Removed[n.ID]) }
+
+// returnsTo reports whether the directory has records, and takes its node's entry from another one.
+func (d Disk) returnsTo(entry Node) bool { return d.HasData && entry.Disk != "" && entry.Disk != d.ID }
 
 // examine compares a directory with its node's entry from before this start. It returns the directory's new witness,
 // and whether the database was rolled back.
@@ -44,12 +49,15 @@ func (s *State) examine(disk Disk, previous Node) (_ Witness, rolledBack bool) {
 	behind := last < w.Recorded && !dropped || s.Claim.isBehind(disk)
 	// Recorded lags by up to a lease, but a database that has not restarted has lost nothing.
 	unseen := w.Recorded > 0 && !w.Stopped && w.Incarnation != s.Verified
-	// Another directory has raised the stamp since, which hides any rollback or rebuild.
-	replaced := previous.Disk != "" && previous.Disk != disk.ID && disk.HasData
-	if behind || unseen || replaced {
+	returned := disk.returnsTo(previous) // the other directory's stamps hide any rollback or rebuild
+	if behind || unseen || returned {
 		w.Doubted = disk.Stamp + 1
 	}
-	fresh := previous.Disk == "" && (s.rebuilt() || s.EmptyDisks) // a rebuild knows no node, and repeats no epoch
+	if returned {
+		w.Returned = w.Doubted
+	}
+	// A rebuild knows no node, and repeats no epoch.
+	fresh := previous.Disk == "" && (s.rebuilt() || s.EmptyDisks) || returned && s.succeeds(disk)
 	if unseen && !fresh && (w.Mixed || s.record.SkippedEpochs <= w.Skipped) {
 		w.Unskipped = w.Doubted
 	}
@@ -82,6 +90,9 @@ func (m *Member) Rollbacks() (doubted, certain int64) { return m.found.Doubted, 
 
 // Unskipped returns Witness.Unskipped, which only Join changes.
 func (m *Member) Unskipped() int64 { return m.found.Unskipped }
+
+// Returned returns Witness.Returned, which only Join changes.
+func (m *Member) Returned() int64 { return m.found.Returned }
 
 // NoteNewReplica makes the directory a witness of the current assignments now, instead of within a lease. It does
 // not block.

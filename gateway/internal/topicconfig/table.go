@@ -96,7 +96,7 @@ func messageSettings() []TopicSetting {
 			func(c *partition.Config, n int64) { c.TimestampBefore = window(n) }),
 		integer("message.timestamp.after.max.ms", "log.message.timestamp.after.max.ms", TypeLong, hour, 0, math.MaxInt64,
 			"How far after the node's clock a record's timestamp may be. Ignored with LogAppendTime.",
-			func(c *partition.Config, n int64) { c.TimestampAfter = window(n) }),
+			func(c *partition.Config, n int64) { c.TimestampAfter, c.Local.TimestampAfter = window(n), window(n) }),
 	}
 }
 

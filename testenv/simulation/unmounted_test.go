@@ -1,0 +1,156 @@
+package simulation
+
+// After a recovery, an empty data directory counts as its node's answer. If it was only an unmounted volume, the real
+// one returns later, and must lose no record (N14).
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/strandline-io/strandline/tiers/fsys/mem"
+	"github.com/strandline-io/strandline/tiers/remote/memory"
+)
+
+// unmount gives the nodes empty data directories, and returns a function that gives one of them its own again.
+func (w *world) unmount(machines ...*machine) (mount func(*machine)) {
+	own := map[*machine]*mem.FS{}
+	for _, m := range machines {
+		own[m] = m.currentDisk().KillCopy()
+	}
+	w.wipeNodes(machines...)
+	return func(m *machine) { m.crash(func(*mem.FS) *mem.FS { return own[m] }) }
+}
+
+// withEmptyDisks starts and stops a cluster while some of its volumes are unmounted.
+func (w *world) withEmptyDisks(machines ...*machine) {
+	mount := w.unmount(machines...)
+	w.startNodes(w.machines...)
+	w.sleep(lease)
+	w.stopNodes(w.machines...)
+	for _, m := range machines {
+		mount(m)
+	}
+}
+
+// returnOneByOne recovers a cluster that is down, runs it with empty data directories, and then mounts the real ones in
+// a rolling restart. backup may be nil.
+func (w *world) returnOneByOne(p *partition, backup *memory.Bucket, unmounted func()) {
+	w.sleep(lease)
+	w.applyRecover(recoverOn(w.machines[0], backup))
+	w.own.setLost(false)
+	mount := w.unmount(w.machines...)
+	w.startNodes(w.machines...)
+	unmounted()
+	w.sleep(2 * time.Minute) // for the stamps to pass those of the real directories
+	for _, m := range w.machines {
+		w.stopNodes(m)
+		mount(m)
+		w.startNodes(m)
+		w.awaitInSync(p, w.machines...)
+	}
+}
+
+func TestVolumesThatReturnOneByOneKeepACopy(t *testing.T) {
+	for name, unmounted := range map[string]func(*fork){
+		"idle":    func(*fork) {},
+		"written": func(f *fork) { f.produce(f.classic, "other") },
+		"evicted beyond them": func(f *fork) {
+			f.upload("other", 2)
+			f.upload("another", 3)
+			f.upload("yet another", 4)
+			f.evictUploaded("classic")
+		},
+	} {
+		for _, lost := range []string{"database", "bucket"} {
+			t.Run(fmt.Sprint(lost, ",", name), func(t *testing.T) {
+				cluster.play(t, func(w *world) {
+					f := w.restoreTogether(func(*fork, *stores) {})
+					w.startNodes(w.machines...)
+					backup := w.round()
+					f.produce(f.classic, "own")
+					w.awaitCopies("own", w.machines...)
+					w.stopNodes(w.machines...)
+					if lost == "bucket" {
+						w.bucket = memory.New()
+					} else {
+						backup = nil
+						w.dropDatabase()
+					}
+					w.returnOneByOne(f.classic, backup, func() { unmounted(f) })
+					for _, m := range w.machines {
+						w.await("the copy on "+m.name, func() bool { return m.shows("logs-set-aside") && m.stores("own") })
+					}
+				})
+			})
+		}
+	}
+}
+
+// The real directories have removed a key's first record in favor of one that the cluster has continued without.
+func TestCompactedLogThatReturnsIsNotTruncated(t *testing.T) {
+	cluster.play(t, func(w *world) {
+		w.start()
+		p := w.createOn("compacted", settings{"cleanup.policy": "compact"}, w.machines...)
+		w.connect(p).write(keyed("hot", "common value"))
+		w.connect(p).write(keyed("cold", "other key"))
+		w.uploadAll(p, 2)
+		backup := w.firstRound(w.machines[0])
+		w.connect(p).write(keyed("hot", "own value"))
+		w.uploadAll(p, 3)
+		leader := w.leaderOf(p)
+		w.await("the compaction", func() bool { return leader.compact(p) == nil && !leader.stores("common value") })
+		w.sleep(2 * time.Minute) // for the replicas
+		w.stopNodes(w.machines...)
+		w.bucket = memory.New()
+		w.dropDatabase()
+		w.returnOneByOne(p, backup, func() { w.sleep(3 * time.Minute) })
+		for _, m := range w.machines {
+			w.retry("the election", func() error { return w.storeElection(p, m, false) })
+			w.wantValues(p, "common value", "other key")
+		}
+	})
+}
+
+// The database has survived, so the log ends beyond the backup, and only the real directories have what lies between.
+func TestVolumesThatReturnFillTheGapAfterABackup(t *testing.T) {
+	cluster.play(t, func(w *world) {
+		w.start()
+		p := w.createOn("wal", settings{"diskless.enable": "true"}, w.machines...)
+		w.produce(p, "first")
+		backup := w.firstRound(w.machines[0])
+		w.produce(p, "own")
+		w.awaitCopies("own", w.machines...)
+		w.sleep(2 * time.Minute) // for the stamps to be higher than those of the empty directories
+		w.stopNodes(w.machines...)
+		w.bucket = memory.New()
+		w.applyRecover(recoverOn(w.machines[0], backup))
+		w.withEmptyDisks(w.machines...)
+		w.startNodes(w.machines...)
+		w.wantValues(p, "first", "own")
+	})
+}
+
+// The disk was stopped, and the one that has replaced it has a higher stamp, so no stamp shows the rollback.
+func TestReplacedDiskIsComparedWhenItReturns(t *testing.T) {
+	cluster.play(t, func(w *world) {
+		var late *mem.FS
+		m := w.machines[0]
+		f := w.restoreTogether(func(f *fork, _ *stores) {
+			f.produce(f.wal, "own")
+			w.awaitCopies("own", m)
+			w.stopNodes(m)
+			late = m.currentDisk().KillCopy()
+			w.startNodes(m)
+		})
+		w.discardNodes()
+		w.bucket = memory.New()
+		f.recoverAndStart(f.older)
+		f.produce(f.wal, "other")
+		w.sleep(10 * time.Minute)
+		w.stopNodes(m)
+		m.crash(func(*mem.FS) *mem.FS { return late })
+		w.startNodes(m)
+		w.wantSetAside(m, "own")
+	})
+}
