@@ -64,8 +64,9 @@ func (n *Node) checkNewDataDir(ctx context.Context) error {
 		return nil
 	}
 	return advice.Recover(tiers.E(tiers.Conflict, "start", n.c.DataDir,
-		"the data directory is empty and the bucket %s holds cluster %s: run `strandline recover` to restore it, or "+
-			"choose another bucket prefix for a new cluster; "+control.RebuildWarning,
+		"the data directory is empty and the bucket %s holds cluster %s: if its volume is not mounted, mount it; "+
+			"otherwise run `strandline recover` to restore it, or choose another bucket prefix for a new cluster; "+
+			control.RebuildWarning,
 		n.bucket, cmp.Or(st.Cluster, "(unreadable ID)")))
 }
 

@@ -155,8 +155,8 @@ func (h *host) removeReplica(s *slot) {
 func errDiskLost(name string) error {
 	return tiers.E(tiers.StorageFailed, "open", name, "the last in-sync replica lost its data directory, "+
 		"or has an outdated copy of it, so acknowledged records may be missing: "+
-		"to continue with the records in the bucket and on the other replicas, stop all nodes and run "+
-		"`strandline recover`, or run `strandline topic elect TOPIC --unclean`, which moves no group back")
+		"to continue with the records in the bucket and on the other replicas, stop all nodes, mount any missing "+
+		"volumes and run `strandline recover`, or run `strandline topic elect TOPIC --unclean`, which moves no group back")
 }
 
 // OwnersChanged returns a channel that is closed when the result of Following may have changed.

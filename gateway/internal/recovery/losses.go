@@ -222,8 +222,8 @@ func (s *Survey) countLosses(p *Plan, c Choice, extents []extent) (err error) {
 		}
 	}
 	for _, topic := range slices.Compact(s.beyondWAL) {
-		p.Unknown = append(p.Unknown, "any records of "+topic+" that followed those on the disk, because their commits "+
-			"are lost; their offsets are assigned again")
+		p.Unknown = append(p.Unknown, "any records of topic "+topic+" that followed those on the disk, because their "+
+			"commits are lost; their offsets are assigned again")
 	}
 	p.Notes = append(append(p.Notes, s.untrimmed...), s.rewinds...)
 	current := s.Logs && s.behind == 0 && !s.mayBeOlderCopy(c) && !s.tailMarked
