@@ -134,6 +134,30 @@ func (r *run) compareWithDisk() {
 	}
 }
 
+// noteLongerLogs names the local logs that a rebuild in place cannot continue, because they have evicted records that
+// the bucket lacks, or go beyond its WAL. A recovery lists those records itself, and a copy is expected to lag.
+func (r *run) noteLongerLogs() {
+	if r.opts.Held == nil || r.opts.Recovering || r.kept != nil || r.report.CopyOf != "" {
+		return
+	}
+	for _, p := range r.report.Partitions {
+		id := tiers.PartitionID{Topic: p.ID, Index: p.Index}
+		log, found := r.opts.Disk.Logs[id]
+		if !found || !p.whole() {
+			continue
+		}
+		end, followsWAL := max(p.LogEnd, log.Start), p.Seal != nil && p.Seal.Epoch <= log.Epoch
+		if followsWAL { // during a switch, the bucket can still lack classic records
+			end = max(end, p.Seal.Offset)
+		}
+		held := r.opts.Held(id, log.History, end)
+		if len(held) > 0 && (held[0].From > end || followsWAL && held[0].To > end) {
+			r.report.longer++
+			r.report.Note("the disk shows that the bucket lacks records of %s-%d from offset %d on", p.Topic, p.Index, end)
+		}
+	}
+}
+
 // metadataFor returns the evidence of the rebuilt metadata about the topics on a disk.
 func (r *run) metadataFor(disk compare.Store) compare.Store {
 	epochs := map[tiers.TopicID]tiers.LeaderEpoch{}

@@ -316,6 +316,7 @@ func (r *run) conclude(ctx context.Context) error {
 		return err
 	}
 	r.compareWithDisk()
+	r.noteLongerLogs()
 	if err := r.suspendDeletion(); err != nil {
 		return err
 	}

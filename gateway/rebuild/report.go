@@ -62,6 +62,7 @@ type Report struct {
 
 	routine  map[string]bool                      // the notes that Caveats omits
 	replaced bool                                 // see noteReplaced
+	longer   int                                  // see noteLongerLogs
 	tails    map[tiers.PartitionID]promotion.Tail // see LostTail
 }
 

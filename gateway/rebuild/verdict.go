@@ -75,6 +75,9 @@ func (r *Report) result() string {
 			"run `strandline verify` once the node has started"
 	case r.CopyOf != "":
 		return "the copy has no gaps, but it lacks whatever had not been uploaded and copied"
+	case r.longer > 0:
+		return "the bucket is older than the disk, and lacks records of " + human.Count(r.longer, "partition") +
+			": after this rebuild, run `strandline recover`, which keeps the disk's records and lists those that are lost"
 	case r.Uncompared != "":
 		return "the bucket has no gaps, and the " + r.localRecords() + ", but it is unknown whether the bucket has " +
 			"everything that the previous control database had"

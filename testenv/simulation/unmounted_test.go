@@ -5,9 +5,11 @@ package simulation
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
@@ -120,8 +122,8 @@ func TestVolumesThatReturnFillTheGapAfterABackup(t *testing.T) {
 		w.produce(p, "first")
 		backup := w.firstRound(w.machines[0])
 		w.produce(p, "own")
-		w.awaitCopies("own", w.machines...)
-		w.sleep(2 * time.Minute) // for the stamps to be higher than those of the empty directories
+		w.uploadAll(p, 2)
+		w.sleep(2 * time.Minute) // for the WAL to release it, and for higher stamps than the empty directories get
 		w.stopNodes(w.machines...)
 		w.bucket = memory.New()
 		w.applyRecover(recoverOn(w.machines[0], backup))
@@ -152,5 +154,33 @@ func TestReplacedDiskIsComparedWhenItReturns(t *testing.T) {
 		m.crash(func(*mem.FS) *mem.FS { return late })
 		w.startNodes(m)
 		w.wantSetAside(m, "own")
+	})
+}
+
+// The bucket is an older copy at the same location, so only the disk shows what it lacks.
+func TestRebuildInPlaceReportsTheRecordsThatTheDiskHasEvicted(t *testing.T) {
+	singleNode.play(t, func(w *world) {
+		w.start()
+		m := w.machines[0]
+		f := &fork{world: w, classic: w.createOn("classic", nil, m)}
+		f.wal = w.createOn("wal", settings{"diskless.enable": "true"}, m)
+		trimmed := w.createOn("trimmed", nil, m)
+		f.upload("first", 1)
+		w.must(m.broker().Snapshot(w.ctx))
+		older := w.bucket.Clone()
+		f.writeOwn()
+		w.produce(trimmed, "trimmed")
+		w.uploadAll(trimmed, 1)
+		checked(w.awaitLeader(trimmed).DeleteRecords(w.ctx, 1))(w)
+		w.evictUploaded("trimmed")
+		w.loseDatabase(older)
+
+		deps := gateway.RebuildDeps{InPlace: true, TakeOver: true, FS: m.currentDisk(), Bucket: older}
+		report := checked(gateway.Rebuild(w.ctx, m.config(), deps))(w)
+		var text strings.Builder
+		checked(report.WriteTo(&text))(w)
+		w.must(containing(text.String(), "lacks records of 2 partitions", "classic-0 from offset 1", "wal-0 from offset 1"))
+		plan := w.applyRecover(recoverOn(m, nil))
+		w.equal(len(plan.Lost), 2)
 	})
 }

@@ -20,6 +20,11 @@ const opScan = "scan local logs"
 // Logs returns the evidence of the logs in a data directory, which may be missing.
 func Logs(files fsys.FS, dir string) (compare.Store, error) {
 	logs, unread, err := scanLogs(files, dir)
+	checkpoints, _ := local.ReadCheckpoints(files, dir) // without them, a trim only looks like an eviction
+	for id, log := range logs {
+		log.Start = checkpoints.LogStart[id]
+		logs[id] = log
+	}
 	disk := compare.Store{Logs: logs}
 	for id, cause := range unread {
 		disk.Unread = append(disk.Unread, fmt.Sprintf("the log in %s is unreadable: %v", broker.PartitionDir(dir, id), cause))
