@@ -27,11 +27,16 @@ func (r *lossRecord) Continuations(ctx context.Context, id partition.Identity) (
 			out = append(out, partition.Continuation{ID: c.ID, At: c.At, Epoch: c.Epoch})
 		}
 	}
+	for _, c := range known.resumptions {
+		if c.Of(id.ID, id.Gen) {
+			out = append(out, partition.Continuation{ID: c.ID, At: c.At, Epoch: c.Epoch, Provisional: true})
+		}
+	}
 	return out, err
 }
 
 func (r *lossRecord) RecordContinuation(ctx context.Context, id partition.Identity, at tiers.Offset) error {
-	return r.addContinuations(ctx, newContinuation(id.ID, id.Gen, id.Epoch, at))
+	return r.addContinuations(ctx, []acceptedloss.Continuation{newContinuation(id.ID, id.Gen, id.Epoch, at)}, nil)
 }
 
 func newContinuation(
@@ -42,18 +47,19 @@ func newContinuation(
 	}
 }
 
-func (r *lossRecord) addContinuations(ctx context.Context, added ...acceptedloss.Continuation) error {
+func (r *lossRecord) addContinuations(ctx context.Context, added, resumed []acceptedloss.Continuation) error {
 	defer r.outdate()
 	return r.documents.Update(ctx, acceptedloss.Kind, "", func(body []byte) ([]byte, error) {
-		return acceptedloss.Continue(body, added)
+		return acceptedloss.Continue(body, added, resumed)
 	})
 }
 
-// recordContinuations is a cluster.ContinueFunc. A log that is known to end with its WAL needs no record.
+// recordContinuations is a cluster.ContinueFunc. If no log is beyond the WAL, it records only a resumption,
+// because an answer may have come from an unmounted volume.
 func (b *Broker) recordContinuations(
 	ctx context.Context, rows map[tiers.PartitionID]control.Partition, ends map[tiers.PartitionID]cluster.LogEnds,
 ) error {
-	var added []acceptedloss.Continuation
+	var added, resumed []acceptedloss.Continuation
 	var givesUp bool
 	for id, p := range rows {
 		if !p.Placement.Rebuilt || !p.Seal.Sealed() || b.host.losses == nil || b.wal == nil {
@@ -62,21 +68,23 @@ func (b *Broker) recordContinuations(
 		inWAL := max(p.LogStart, b.wal.Writer(wal.Partition{ID: id, Gen: p.Gen, Seal: p.Seal}).Status().End)
 		if onDisk, all := ends[id].LongestOnDisk(p); onDisk > inWAL || !all {
 			added, givesUp = append(added, newContinuation(id, p.Gen, p.Epoch, max(onDisk, inWAL))), givesUp || !all
+		} else {
+			resumed = append(resumed, newContinuation(id, p.Gen, p.Epoch, max(inWAL, p.Seal.Offset)))
 		}
 	}
-	if len(added) == 0 {
+	if len(added)+len(resumed) == 0 {
 		return nil
 	}
-	if err := b.host.losses.addContinuations(ctx, added...); err != nil {
+	if err := b.host.losses.addContinuations(ctx, added, resumed); err != nil {
 		return tiers.E(tiers.Other, "", "", "record where the log continues: %w", err)
 	}
-	if !givesUp {
+	if !givesUp && len(resumed) == 0 {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, continuationWait)
 	defer cancel()
 	if err := b.Snapshot(ctx); err != nil {
-		b.o.Log.Warn("failed to copy an accepted loss to the bucket; the next snapshot will", "err", err)
+		b.o.Log.Warn("failed to copy to the bucket where the logs continue; the next snapshot will", "err", err)
 	}
 	return nil
 }

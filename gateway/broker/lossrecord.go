@@ -29,6 +29,7 @@ type lossRecord struct {
 type lossDocument struct {
 	losses        []acceptedloss.Loss
 	continuations []acceptedloss.Continuation
+	resumptions   []acceptedloss.Continuation
 }
 
 // outdate makes the next lookup read the document.
@@ -62,10 +63,11 @@ func (r *lossRecord) read(ctx context.Context) (none lossDocument, _ error) {
 		}
 		losses, err := acceptedloss.Decode(d.Body)
 		continuations, unread := acceptedloss.Continuations(d.Body)
+		resumptions, _ := acceptedloss.Resumptions(d.Body) // it fails like the others
 		if err = cmp.Or(err, unread); err != nil {
 			return none, err
 		}
-		r.known, r.readAt = lossDocument{losses, continuations}, at
+		r.known, r.readAt = lossDocument{losses, continuations, resumptions}, at
 	}
 	return r.known, nil
 }

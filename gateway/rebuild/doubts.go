@@ -140,10 +140,11 @@ func (r *run) noteLongerLogs() {
 	if r.opts.Held == nil || r.opts.Recovering || r.kept != nil || r.report.CopyOf != "" {
 		return
 	}
+	histories := r.metadataFor(r.opts.Disk).Topics
 	for _, p := range r.report.Partitions {
 		id := tiers.PartitionID{Topic: p.ID, Index: p.Index}
 		log, found := r.opts.Disk.Logs[id]
-		if !found || !p.whole() {
+		if !found || !p.whole() || log.History < histories[p.ID].Histories[p.Index] { // or it is purged
 			continue
 		}
 		end, followsWAL := max(p.LogEnd, log.Start), p.Seal != nil && p.Seal.Epoch <= log.Epoch

@@ -77,7 +77,7 @@ func (r *Report) result() string {
 		return "the copy has no gaps, but it lacks whatever had not been uploaded and copied"
 	case r.longer > 0:
 		return "the bucket is older than the disk, and lacks records of " + human.Count(r.longer, "partition") +
-			": after this rebuild, run `strandline recover`, which keeps the disk's records and lists those that are lost"
+			": `strandline recover --dry-run` lists those that are lost; then start the node, and follow `strandline status`"
 	case r.Uncompared != "":
 		return "the bucket has no gaps, and the " + r.localRecords() + ", but it is unknown whether the bucket has " +
 			"everything that the previous control database had"

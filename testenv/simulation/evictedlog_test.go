@@ -1,7 +1,7 @@
 package simulation
 
 // An object-first log that has evicted every offset of the WAL has no batch to compare. It continues the WAL unless the
-// timestamps show that another history has assigned one of those offsets (N14).
+// record of a rebuild or the timestamps show that another history has assigned one of those offsets (N14).
 
 import (
 	"fmt"
@@ -97,28 +97,40 @@ var continuations = map[string]func(*fork){
 	},
 }
 
-// One log has never had the records that it lacks, so only the topic's settings limit their timestamps.
-func TestLogFromTheBucketDoesNotContinueAPromotedHistory(t *testing.T) {
-	for name, prepare := range map[string]func(*fork){
-		"trimmed": func(f *fork) { checked(f.awaitLeader(f.wal).DeleteRecords(f.ctx, 2))(f.world) },
-		"whole":   func(*fork) {},
+// shortLimit lets the timestamps of a short test decide about records that a log has never had, or has compacted.
+var shortLimit = settings{"message.timestamp.after.max.ms": "10000"}
+
+// recreateFirstLog gives the first node a log that begins after the uploaded records, of which two are trimmed.
+func recreateFirstLog(f *fork) {
+	f.upload("evicted", 2)
+	f.upload("evicted too", 3)
+	checked(f.awaitLeader(f.wal).DeleteRecords(f.ctx, 2))(f.world)
+	f.sleep(time.Minute) // for the WAL to release the records
+	m := f.machines[0]
+	f.stopNodes(m)
+	f.wipeNodes(m)
+	f.startNodes(m)
+	f.produce(f.wal, "last")
+	f.sleep(time.Minute)
+}
+
+func TestLogFromTheBucketDoesNotContinueAnotherHistory(t *testing.T) {
+	for name, meet := range map[string]func(*world) *fork{
+		"promoted": func(w *world) *fork {
+			f := w.meetPromotedHistory(recreateFirstLog, continuations["in the WAL"])
+			f.recoverAndStart(nil)
+			return f
+		},
+		"rolled back": func(w *world) *fork {
+			return w.meetMissedRollback(func(f *fork, _ *stores) {
+				w.must(w.machines[0].configure(f.wal, shortLimit))
+				recreateFirstLog(f)
+			}, continuations["in the WAL"])
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cluster.play(t, func(w *world) {
-				f := w.meetPromotedHistory(func(f *fork) {
-					f.upload("evicted", 2)
-					f.upload("evicted too", 3)
-					w.must(w.machines[0].configure(f.wal, settings{"message.timestamp.after.max.ms": "10000"}))
-					prepare(f)
-					w.sleep(time.Minute) // for the WAL to release the records
-					m := w.machines[2]
-					w.stopNodes(m)
-					w.wipeNodes(m)
-					w.startNodes(m)
-					w.sleep(time.Minute)
-				}, continuations["in the WAL"])
-				f.recoverAndStart(nil)
-				w.wantValues(f.wal, "first", "other")
+				w.wantValues(meet(w).wal, "first", "other")
 				w.equal(w.leading("wal").View().LogEnd, 2)
 			})
 		})
@@ -126,26 +138,43 @@ func TestLogFromTheBucketDoesNotContinueAPromotedHistory(t *testing.T) {
 }
 
 // The logs still have the first batch, which both histories share.
-func TestCompactedLogDoesNotContinueAPromotedHistory(t *testing.T) {
-	cluster.play(t, func(w *world) {
-		var p *partition
-		f := w.meetPromotedHistory(func(f *fork) {
-			p = w.createOn("compacted", settings{
-				"cleanup.policy": "compact", "diskless.enable": "true", "message.timestamp.after.max.ms": "10000",
-			}, w.machines...)
-			w.connect(p).write(keyed("cold", "first"))
-			w.uploadAll(p, 1)
-			f.older = w.round()
-			w.connect(p).write(keyed("hot", "own value"))
-			w.connect(p).write(keyed("hot", "last value"))
-			w.uploadAll(p, 3)
-			leader := w.leaderOf(p)
-			w.await("the compaction", func() bool { return leader.compact(p) == nil && !leader.stores("own value") })
-			w.sleep(2 * time.Minute) // for the replicas
-		}, func(*fork) { w.connect(p).write(keyed("new", "other")) })
-		f.recoverAndStart(nil)
-		w.wantValues(p, "first", "other")
-	})
+func TestCompactedLogDoesNotContinueAnotherHistory(t *testing.T) {
+	for _, promoted := range []bool{false, true} {
+		t.Run(fmt.Sprint("promoted=", promoted), func(t *testing.T) {
+			cluster.play(t, func(w *world) {
+				var p *partition
+				begin := func() {
+					p = w.createOn("compacted", settings{"cleanup.policy": "compact", "diskless.enable": "true"}, w.machines...)
+					w.connect(p).write(keyed("cold", "first"))
+					w.uploadAll(p, 1)
+				}
+				compact := func() {
+					w.connect(p).write(keyed("hot", "own value"))
+					w.connect(p).write(keyed("hot", "last value"))
+					w.uploadAll(p, 3)
+					leader := w.leaderOf(p)
+					w.await("the compaction", func() bool { return leader.compact(p) == nil && !leader.stores("own value") })
+					w.sleep(2 * time.Minute) // for the replicas
+				}
+				writeOther := func(*fork) { w.connect(p).write(keyed("new", "other")) }
+				if promoted {
+					w.meetPromotedHistory(func(f *fork) {
+						begin()
+						f.older = w.round()
+						compact()
+					}, writeOther).recoverAndStart(nil)
+				} else {
+					w.meetMissedRollback(func(_ *fork, saved *stores) {
+						begin()
+						w.must(w.machines[0].configure(p, shortLimit))
+						*saved = w.stores().clone()
+						compact()
+					}, writeOther)
+				}
+				w.wantValues(p, "first", "other")
+			})
+		})
+	}
 }
 
 func TestEvictedLogOfASingleNodeDoesNotContinueAnotherHistory(t *testing.T) {
@@ -211,28 +240,71 @@ func TestEvictedLogDoesNotContinueAPromotedHistory(t *testing.T) {
 	}
 }
 
-// No rebuild marks the point at which the histories part.
+// A stream processor repeats its output with the times of its input, so only the offsets show the other history.
+func TestEvictedLogDoesNotContinueAPromotedHistoryOfEarlierTimes(t *testing.T) {
+	cluster.play(t, func(w *world) {
+		f := w.meetPromotedHistory((*fork).writeOwn, func(f *fork) { w.produceDated(f.wal, "other", -time.Hour) })
+		f.recoverAndStart(nil)
+		w.wantValues(f.wal, "first", "other")
+		w.equal(w.leading("wal").View().LogEnd, 2)
+		w.await("the copy", func() bool { return w.machines[0].shows("logs-set-aside") && w.machines[0].stores("last") })
+	})
+}
+
+// meetMissedRollback restores all stores without a rebuild, which would record where the histories part. The first node
+// is absent while continued runs. It then returns with the disk that has run own, and is recovered.
+func (w *world) meetMissedRollback(own func(*fork, *stores), continued func(*fork)) *fork {
+	var late *mem.FS
+	m := w.machines[0]
+	f := w.restoreTogether(func(f *fork, saved *stores) {
+		own(f, saved)
+		late = m.currentDisk().KillCopy()
+	})
+	w.startNodes(w.machines[1:]...)
+	continued(f)
+	m.crash(func(*mem.FS) *mem.FS { return late })
+	w.startNodes(m)
+	w.sleep(time.Minute)
+	w.stopNodes(w.machines...)
+	f.recoverAndStart(nil)
+	return f
+}
+
 func TestEvictedLogDoesNotContinueAfterAMissedRollback(t *testing.T) {
 	for name, continued := range continuations {
 		t.Run(name, func(t *testing.T) {
 			cluster.play(t, func(w *world) {
-				var late *mem.FS
-				m := w.machines[0]
-				f := w.restoreTogether(func(f *fork, _ *stores) {
-					f.writeOwn()
-					late = m.currentDisk().KillCopy()
-				})
-				w.startNodes(w.machines[1:]...)
-				continued(f)
-				m.crash(func(*mem.FS) *mem.FS { return late })
-				w.startNodes(m)
-				w.sleep(time.Minute)
-				w.stopNodes(w.machines...)
-				f.recoverAndStart(nil)
+				f := w.meetMissedRollback(func(f *fork, _ *stores) { f.writeOwn() }, continued)
 				w.wantValues(f.wal, "first", "other")
 				w.equal(w.leading("wal").View().LogEnd, 2)
-				w.wantSetAside(m, "last")
+				w.wantSetAside(w.machines[0], "last")
 			})
 		})
 	}
+}
+
+// The log has written beyond the offset at which an earlier recovery has resumed, so that record does not refute it.
+func TestEvictedLogContinuesTheBackupOfARecoveredCluster(t *testing.T) {
+	cluster.play(t, func(w *world) {
+		f := w.restoreTogether(func(*fork, *stores) {})
+		w.dropDatabase()
+		f.recoverAndStart(nil)
+		w.retry("the end of the suspension", w.resumeDeletion)
+		f.produce(f.wal, "second")
+		backup := w.round()
+		f.produce(f.wal, "evicted")
+		f.uploadAll(f.wal, 3)
+		w.evictUploaded("wal")
+		f.produce(f.wal, "last")
+		w.awaitCopies("last", w.machines...)
+		w.crashNodes(w.machines...)
+		w.sleep(lease)
+		w.dropDatabase()
+		w.bucket = memory.New()
+		f.recoverAndStart(backup)
+		w.equal(w.leading("wal").View().LogEnd, 4)
+		for _, m := range w.machines {
+			w.require(!m.shows("logs-set-aside"), "%s has set its log aside", m.name)
+		}
+	})
 }

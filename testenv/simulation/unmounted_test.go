@@ -180,7 +180,14 @@ func TestRebuildInPlaceReportsTheRecordsThatTheDiskHasEvicted(t *testing.T) {
 		var text strings.Builder
 		checked(report.WriteTo(&text))(w)
 		w.must(containing(text.String(), "lacks records of 2 partitions", "classic-0 from offset 1", "wal-0 from offset 1"))
-		plan := w.applyRecover(recoverOn(m, nil))
-		w.equal(len(plan.Lost), 2)
+		w.equal(len(w.applyRecover(recoverOn(m, nil)).Lost), 2)
+
+		w.own.setLost(false)
+		w.startNodes(m)
+		w.await("the advice", func() bool { return m.shows("partition-offline") })
+		w.must(containing(checked(m.conditions())(w), "`strandline recover` on this machine"))
+		w.stopNodes(m)
+		f.recoverAndStart(nil)
+		w.equal(w.leading("wal").View().LogEnd, 3)
 	})
 }

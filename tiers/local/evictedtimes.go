@@ -51,7 +51,7 @@ func (l *Log) latestIn(segments []*segment) (latest int64) {
 }
 
 // noteEvicted extends the times to the first n segments, which are about to leave the log. The clock covers records
-// that they have lacked, as after an accepted loss.
+// that are missing from them, as after an accepted loss.
 func (l *Log) noteEvicted(n int) {
 	latest := max(l.currentTimes().Latest, l.latestIn(l.segs[:n]), l.o.Now().UnixMilli())
 	l.times = evictedTimes{End: l.segs[n].base, Latest: latest}

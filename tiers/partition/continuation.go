@@ -9,6 +9,9 @@ package partition
 // replica sets its later records aside once, and notes that on its own disk, which stays true if the control database
 // is rolled back again.
 //
+// If no replica is beyond the WAL, the record is provisional. A disk that was absent keeps its later records, unless
+// the WAL has reused their offsets by the time it returns.
+//
 // Nothing is recorded if nobody has noticed the rollback. A replica that finds its log beyond the WAL notes that too,
 // and keeps its records for a recovery until the WAL reuses their offsets. rollbackwal.go covers a WAL that
 // already has.
@@ -29,11 +32,14 @@ type Continuation struct {
 	ID    string
 	At    tiers.Offset
 	Epoch tiers.LeaderEpoch // in which it was recorded; it can still rise until that epoch ends
+	// Provisional means that no replica was beyond At. It is neither a lower nor an upper bound.
+	Provisional bool
 }
 
 // ContinuationRecord stores the continuations of a cluster's partitions.
 type ContinuationRecord interface {
-	// Continuations returns at least those from before the leader epoch of id, oldest first.
+	// Continuations returns at least those from before the leader epoch of id, oldest first, but the provisional
+	// ones last.
 	Continuations(ctx context.Context, id Identity) ([]Continuation, error)
 	// RecordContinuation stores where the leader of id is about to continue.
 	RecordContinuation(ctx context.Context, id Identity, at tiers.Offset) error
@@ -56,7 +62,7 @@ type continuationState struct {
 	Returned int64 `json:"returned,omitempty"` // the last Rollbacks.Returned that has set Before
 	// Before is where a classic log ended when it became the leader's after a certain rollback. The other replicas count
 	// as in sync without those records, so one of them can take over before it has copied them. It is also set for a
-	// follower whose last records no other copy had, and for a log that had been replaced.
+	// follower whose last records no other copy had, and for a log whose directory has returned (see Rollbacks).
 	Before tiers.Offset `json:"before,omitempty"`
 	// LedUnproven is where a classic log ended when it began to lead without the proof that a follower would have needed.
 	LedUnproven tiers.Offset `json:"led_unproven,omitempty"`
@@ -93,8 +99,14 @@ func (s *state) applyContinuations(o opening) (last tiers.Offset, _ error) {
 		return 0, tiers.E(tiers.Other, "", "", "read where the log continues: %w", err)
 	}
 	for _, c := range all {
-		last = c.At
+		if !c.Provisional {
+			last = c.At
+		}
 		if c.Epoch >= s.id.Epoch || slices.Contains(s.continued.Applied, c.ID) {
+			continue
+		}
+		if c.Provisional {
+			s.applyProvisional(c)
 			continue
 		}
 		if err := s.setAsideFrom(c.At); err != nil {
@@ -108,6 +120,17 @@ func (s *state) applyContinuations(o opening) (last tiers.Offset, _ error) {
 		return 0, err
 	}
 	return last, s.compareWithWAL()
+}
+
+// applyProvisional treats a log that has missed c as if it had been found beyond the WAL at that time. A log that
+// the WAL has passed is compared with it instead.
+func (s *state) applyProvisional(c Continuation) {
+	if end := s.wal.status.End; !s.continued.Ahead && c.At < end && end < s.local.LogEnd() {
+		s.continued.Ahead, s.continued.WALEnd = true, c.At
+	}
+	if err := s.noteApplied(c); err != nil { // a log on a full disk must open
+		s.log.Warn("failed to record that the local log has followed a rebuild", "err", err)
+	}
 }
 
 func (s *state) noteApplied(c Continuation) error {
@@ -130,7 +153,8 @@ func (s *state) recordContinuation(o opening, at tiers.Offset) (err error) {
 	if err != nil {
 		return tiers.E(tiers.Other, "", "", "record where the log continues: %w", err)
 	}
-	if i := slices.IndexFunc(all, func(c Continuation) bool { return c.Epoch == s.id.Epoch }); i >= 0 {
+	recorded := func(c Continuation) bool { return c.Epoch == s.id.Epoch && !c.Provisional }
+	if i := slices.IndexFunc(all, recorded); i >= 0 {
 		return s.noteApplied(all[i])
 	}
 	return nil

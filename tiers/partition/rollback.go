@@ -70,15 +70,15 @@ func (s *state) uncomparedRollback(o opening) (bool, error) {
 	return s.id.Leader >= 0 && s.continued.Followed < o.deps.Rollbacks.Certain, err
 }
 
-// noteReturned makes a classic log that has been replaced keep a copy of what it truncates. A recovery may have taken
-// the empty replicas of an unmounted volume for all that was left, so nobody has chosen to give those records up.
+// noteReturned makes the classic log of a directory that has returned keep a copy of what it truncates. A recovery may
+// have elected the empty replica of an unmounted volume, although no operator has accepted the loss of those records.
 func (s *state) noteReturned(r Rollbacks) {
 	if s.continued.Returned >= r.Returned {
 		return
 	}
 	s.continued.Returned, s.continued.Before = r.Returned, s.local.LogEnd()
 	if err := s.local.SetContinuationCheckpoint(s.continued); err != nil { // the next opening repeats it
-		s.log.Warn("failed to record that the local log had been replaced", "err", err)
+		s.log.Warn("failed to record that the local log has returned", "err", err)
 	}
 }
 

@@ -19,6 +19,7 @@ type document struct {
 	Losses []Loss `json:"losses"`
 
 	Continuations []Continuation `json:"continuations,omitempty"`
+	Resumptions   []Continuation `json:"resumptions,omitempty"`
 }
 
 // Loss is a range of offsets that was given up.

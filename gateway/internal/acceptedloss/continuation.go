@@ -29,20 +29,33 @@ func Continuations(body []byte) ([]Continuation, error) {
 	return d.Continuations, err
 }
 
-// Continue returns body with more continuations. Of a partition's continuations in one leader epoch, the highest stays.
-func Continue(body []byte, added []Continuation) ([]byte, error) {
+// Resumptions returns the offsets at which partitions have resumed after a rebuild in which no disk was beyond the WAL.
+// They give up no record, but show which offsets a disk that was absent may share with another history.
+func Resumptions(body []byte) ([]Continuation, error) {
+	d, err := decode(body)
+	return d.Resumptions, err
+}
+
+// Continue returns body with more continuations and resumptions.
+func Continue(body []byte, continuations, resumptions []Continuation) ([]byte, error) {
 	d, err := decode(body)
 	if err != nil {
 		return nil, err
 	}
+	d.Continuations, d.Resumptions = merge(d.Continuations, continuations), merge(d.Resumptions, resumptions)
+	return json.Marshal(d)
+}
+
+// merge appends entries to a list. Of a partition's entries in one leader epoch, the highest stays.
+func merge(all, added []Continuation) []Continuation {
 	for _, c := range added {
 		id := tiers.PartitionID{Topic: c.Topic, Index: c.Partition}
-		i := slices.IndexFunc(d.Continuations, func(o Continuation) bool { return o.Epoch == c.Epoch && o.Of(id, c.Gen) })
+		i := slices.IndexFunc(all, func(o Continuation) bool { return o.Epoch == c.Epoch && o.Of(id, c.Gen) })
 		if i < 0 {
-			d.Continuations = append(d.Continuations, c)
-		} else if d.Continuations[i].At < c.At {
-			d.Continuations[i] = c
+			all = append(all, c)
+		} else if all[i].At < c.At {
+			all[i] = c
 		}
 	}
-	return json.Marshal(d)
+	return all
 }

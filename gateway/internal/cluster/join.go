@@ -248,7 +248,7 @@ func (m *Member) openSession(ctx context.Context, disk Disk) (err error) {
 	case previous.Disk == "":
 	case disk.returnsTo(previous):
 		m.o.Log.Warn("node has returned to an earlier data directory; its replicas are out of sync until they catch " +
-			"up, and set aside the records that their leaders lack")
+			"up, and keep a copy of what they truncate")
 	case previous.Disk != disk.ID:
 		m.o.Log.Warn("node has a new data directory; its replicas are out of sync until they catch up")
 	case diskLost:

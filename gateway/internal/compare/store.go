@@ -44,7 +44,7 @@ type Topic struct {
 type Log struct {
 	History tiers.HistoryGen
 	Epoch   tiers.LeaderEpoch // the newest, or NoEpoch if it is unknown
-	Start   tiers.Offset      // of the whole log, or 0 if that is unknown
+	Start   tiers.Offset      // the log start offset, or 0 if it is unknown
 }
 
 // Scope selects the evidence to gather about a bucket and a database, beyond the counts of their journals.
