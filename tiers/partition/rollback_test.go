@@ -75,7 +75,7 @@ func TestOnlyALaterRecordRefutesAnEvictedLog(t *testing.T) {
 	} {
 		tail := localTail{offsets: local.Range{From: 1, To: tiers.Offset(len(c.bucket))}}
 		source := func(_ context.Context, at tiers.Offset) (probe, error) { return c.bucket[at], nil }
-		got, err := tail.isOutdated(t.Context(), 100, time.UnixMilli(200), source)
+		got, err := tail.predates(t.Context(), 100, time.UnixMilli(200), source)
 		if got != c.want || err != nil {
 			t.Errorf("%s: got %t, %v, want %t", name, got, err, c.want)
 		}

@@ -236,9 +236,9 @@ func (t localTail) removedAfter(common tiers.Offset) localTail {
 	return t
 }
 
-// isOutdated reports whether the other copy's last batch in the tail is dated after latest, and so has never been in
+// predates reports whether the other copy's last batch in the tail is dated after latest, and so has never been in
 // the log. A timestamp in the future shows nothing. Nor does a marker, which an accepted loss can add at an old offset.
-func (t localTail) isOutdated(
+func (t localTail) predates(
 	ctx context.Context, latest int64, now time.Time, source probeSource,
 ) (_ bool, err error) {
 	end := t.offsets.To

@@ -132,7 +132,7 @@ func (j compareJob) gather(ctx context.Context, d Deps, own localTail, askDisks 
 	r.bucket, r.err = tail.compare(ctx, bucket.probe)
 	if r.err == nil && r.bucket.found != plan.OtherRecords && status.Published < own.logEnd {
 		var later bool
-		if later, r.err = tail.removedAfter(r.bucket.common).isOutdated(ctx, j.latest, d.Now(), bucket.probe); later {
+		if later, r.err = tail.removedAfter(r.bucket.common).predates(ctx, j.latest, d.Now(), bucket.probe); later {
 			r.bucket.found = plan.OtherRecords
 		}
 	}

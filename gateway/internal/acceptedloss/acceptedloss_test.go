@@ -25,3 +25,19 @@ func TestLossesKeepTheirStoredForm(t *testing.T) {
 		}
 	}
 }
+
+func TestOldestResumptionsMakeRoom(t *testing.T) {
+	full, err := json.Marshal(document{Format: format, Resumptions: make([]Continuation, maxResumptions)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	added := Continuation{ID: "new", Epoch: 1}
+	body, err := Continue(full, nil, []Continuation{added})
+	if err != nil {
+		t.Fatal(err)
+	}
+	kept, err := Resumptions(body)
+	if err != nil || len(kept) != maxResumptions || kept[len(kept)-1] != added {
+		t.Errorf("got %d entries, %v", len(kept), err)
+	}
+}

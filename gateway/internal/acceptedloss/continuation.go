@@ -29,6 +29,9 @@ func Continuations(body []byte) ([]Continuation, error) {
 	return d.Continuations, err
 }
 
+// maxResumptions keeps those of three rebuilds of the largest cluster, in a quarter of the document's limit.
+const maxResumptions = 30_000
+
 // Resumptions returns the offsets at which partitions have resumed after a rebuild in which no disk was beyond the WAL.
 // They give up no record, but show which offsets a disk that was absent may share with another history.
 func Resumptions(body []byte) ([]Continuation, error) {
@@ -43,6 +46,7 @@ func Continue(body []byte, continuations, resumptions []Continuation) ([]byte, e
 		return nil, err
 	}
 	d.Continuations, d.Resumptions = merge(d.Continuations, continuations), merge(d.Resumptions, resumptions)
+	d.Resumptions = d.Resumptions[max(len(d.Resumptions)-maxResumptions, 0):]
 	return json.Marshal(d)
 }
 
