@@ -23,7 +23,7 @@ func (w *world) produceDated(p *partition, value string, ahead time.Duration) {
 
 // loseAllButAnEvictedLog recovers a cluster from a backup that has only "first". The one replica has evicted the next
 // record too, and has "last" unless evictsAll is set. The nodes are then down.
-func (w *world) loseAllButAnEvictedLog(ahead time.Duration, evictsAll bool) *partition {
+func (w *world) loseAllButAnEvictedLog(ahead time.Duration, evictsAll bool) {
 	w.start()
 	m := w.machines[0]
 	p := w.createOn("wal", settings{"diskless.enable": "true"}, m)
@@ -44,7 +44,6 @@ func (w *world) loseAllButAnEvictedLog(ahead time.Duration, evictsAll bool) *par
 	w.bucket = memory.New()
 	w.applyRecover(recoverOn(m, backup))
 	w.own.setLost(false)
-	return p
 }
 
 func TestEvictedLogOutlastsAStartWithoutIt(t *testing.T) {
