@@ -191,10 +191,21 @@ func (s *restoreStory) openOfflinePartitions() {
 			s.sleep(time.Minute)
 		}
 	}
+	s.forceAdvisedSwitch()
 	for _, m := range s.machines {
 		if conditions, _ := m.conditions(); containing(conditions, "--accept-loss") == nil {
 			s.must(m.admin().Reopen(s.ctx, "classic", 0, true))
 			s.must(m.admin().Reopen(s.ctx, "wal", 0, true))
+		}
+	}
+}
+
+// forceAdvisedSwitch opens a partition whose leader lacks the classic records of a switch in phase 1.
+func (f *fork) forceAdvisedSwitch() {
+	for _, m := range f.machines {
+		if conditions, _ := m.conditions(); containing(conditions, "topic switch --force-phase2") == nil {
+			checked(m.broker().ForcePhase2(f.ctx, "classic", 0, true))(f.world)
+			f.sleep(time.Minute)
 		}
 	}
 }

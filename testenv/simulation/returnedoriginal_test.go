@@ -4,6 +4,7 @@ package simulation
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -239,6 +240,30 @@ func TestOriginalDisksKeepACopyBesideTheSwitchOfAPromotedBackup(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The promoted cluster has sealed a record that it has not uploaded, and the disks have another at its offset.
+func TestOriginalDisksKeepACopyBesideAForcedSwitch(t *testing.T) {
+	cluster.play(t, func(w *world) {
+		f := w.meetPromotedHistory(func(f *fork) {
+			f.produce(f.classic, "own")
+			w.awaitCopies("own", w.machines...)
+		}, func(f *fork) {
+			f.produce(f.classic, "other")
+			f.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: remote.TopicsPrefix, Sticky: true})
+			beginSwitch(f)
+		})
+		m := w.machines[0]
+		deps := gateway.RebuildDeps{InPlace: true, FS: m.currentDisk(), Bucket: w.bucket, Store: w.database.Load()}
+		checked(gateway.Rebuild(w.ctx, m.config(), deps))(w)
+		w.own.setLost(false)
+		w.startNodes(w.machines...)
+		w.sleep(time.Minute)
+		f.forceAdvisedSwitch()
+		w.equal(w.leading("classic").View().LogEnd, 2)
+		w.equal(len(w.keys("classic")), 1)
+		w.require(slices.ContainsFunc(w.machines, func(m *machine) bool { return m.stores("own") }), "no copy is left")
+	})
 }
 
 // The original has removed a key's first record in favor of one that the promoted history lacks.
