@@ -105,6 +105,7 @@ type Claim struct {
 	rec ClaimRecord // immutable for a single node; each write adds PutID, At, Released and FormatLevel to a copy
 
 	replaced ClaimRecord // the one that AcquireClaim found
+	acquired time.Time   // identifies the mark of this start
 
 	turn  pause.Turn // held during a write; guards the next two fields
 	etag  string     // of the latest version known to be this holder's
@@ -163,11 +164,12 @@ func AcquireClaim(ctx context.Context, b remote.Bucket, o ClaimOptions) (*Claim,
 			o.Log.Info("taking over the bucket's claim, which the previous process did not release",
 				"bucket", b.String(), "previous_generation", old.Generation, "previous_node", old.Node, "claim_written_at", old.At.Format(time.RFC3339))
 		}
-		earlier, err := old.nextEarlier(ctx, b, o)
+		now := o.Now()
+		earlier, err := old.nextEarlier(ctx, b, o, now)
 		if err != nil {
 			return nil, claimError("acquire bucket claim", b, err)
 		}
-		c := &Claim{bucket: b, now: o.Now, replaced: old, rec: ClaimRecord{
+		c := &Claim{bucket: b, now: o.Now, replaced: old, acquired: now, rec: ClaimRecord{
 			Cluster: o.Cluster, Generation: max(old.Generation, o.After) + 1, Node: o.Node, Instance: o.Instance,
 			Line: old.Line, LeaseMs: o.Lease.Milliseconds(), Location: o.Location, Earlier: earlier,
 		}}
@@ -267,7 +269,7 @@ func (c *Claim) write(ctx context.Context, cond remote.Cond, released bool, leve
 	}
 	if now.Instance == rec.Instance && now.Generation == rec.Generation {
 		c.etag, c.level = etag, max(c.level, now.FormatLevel)
-		if now.Earlier != c.rec.Earlier { // another node of the cluster has marked its start
+		if rec.Shared() && now.Earlier != c.rec.Earlier { // another node of the cluster has marked its start
 			c.rec.Earlier = now.Earlier
 		}
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/model"
+	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
@@ -152,6 +153,28 @@ func TestClaimLostRequest(t *testing.T) {
 	b.Add(memory.Fault{Ops: memory.OpPut, Key: "cluster/claim", Err: remote.ErrUnknownOutcome})
 	if c := acquire(t, b, "first"); c.Generation() != 1 || c.Check(t.Context()) != nil {
 		t.Fatal(c.Generation())
+	}
+}
+
+func TestAmendedClaimKeepsTheTimeOfItsMark(t *testing.T) {
+	for _, lost := range []error{nil, remote.ErrUnknownOutcome, remote.ErrConflict} {
+		b, o := memory.New(), claimOptions("rebuild")
+		o.Began = &compare.Progress{Commits: 1}
+		c, err := control.AcquireClaim(t.Context(), b, o)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if lost != nil {
+			b.Add(memory.Fault{Ops: memory.OpPut, Key: control.ClaimKey, Err: lost})
+		}
+		o.Began, o.Now = &compare.Progress{Commits: 2}, func() time.Time { return clock().Add(time.Minute) }
+		if err := c.Amend(t.Context(), o); err != nil {
+			t.Fatal(err)
+		}
+		held, _, err := control.ReadClaim(t.Context(), b)
+		if want := (compare.Marks{}).With(clock(), *o.Began).String(); err != nil || held.Earlier != want {
+			t.Errorf("after %v, the claim has %q, want %q: %v", lost, held.Earlier, want, err)
+		}
 	}
 }
 

@@ -7,6 +7,7 @@ package control
 import (
 	"context"
 	"strings"
+	"time"
 
 	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/tiers"
@@ -58,8 +59,10 @@ func (r ClaimRecord) EvidenceFor(ctx context.Context, b remote.Bucket, o ClaimOp
 	return c, err
 }
 
-// nextEarlier returns the Earlier of the claim with which o replaces r in b.
-func (r ClaimRecord) nextEarlier(ctx context.Context, b remote.Bucket, o ClaimOptions) (text string, err error) {
+// nextEarlier returns the Earlier of the claim with which o replaces r in b at a time.
+func (r ClaimRecord) nextEarlier(
+	ctx context.Context, b remote.Bucket, o ClaimOptions, at time.Time,
+) (text string, err error) {
 	var held *compare.Claim
 	if r.Instance != "" {
 		if held, err = r.EvidenceFor(ctx, b, o); err != nil {
@@ -69,17 +72,18 @@ func (r ClaimRecord) nextEarlier(ctx context.Context, b remote.Bucket, o ClaimOp
 	}
 	marks := o.Remembered.MarksFor(held, r.Generation)
 	if o.Began != nil {
-		marks = marks.With(o.Now(), *o.Began)
+		marks = marks.With(at, *o.Began)
 	}
 	all := strings.Fields(marks.In(text))
 	return strings.Join(all[max(0, len(all)-compare.KeptEntries):], " "), nil
 }
 
 // Amend replaces what the claim has recorded about the previous holder, whose writes went on until it was fenced. The
-// caller must not have written to the journal yet, or share c with another goroutine.
+// mark keeps its time, because a backup may already have it. The caller must not have written to the journal yet, or
+// share c with another goroutine.
 func (c *Claim) Amend(ctx context.Context, o ClaimOptions) error {
 	const op = "update bucket claim"
-	earlier, err := c.replaced.nextEarlier(ctx, c.bucket, o)
+	earlier, err := c.replaced.nextEarlier(ctx, c.bucket, o, c.acquired)
 	if err != nil {
 		return claimError(op, c.bucket, err)
 	}
