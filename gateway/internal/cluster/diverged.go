@@ -44,8 +44,8 @@ func (c Claim) isBehind(d Disk) bool {
 	return c.missesStartOf(d) || d.ranUnder(c) && c.marks().BeganBehind(d.Claim.Marks, d.Claim.Reached)
 }
 
-// succeeds reports whether a recovery has made the database from the one under which a directory last ran. It then
-// assigns none of that one's offsets again, although its stamps have begun anew.
+// succeeds reports whether a recovery has made the database from the one under which a directory last ran. The new
+// database has lower stamps, but assigns none of the old one's offsets again.
 func (s *State) succeeds(d Disk) bool {
 	if d.Claim == nil || !s.rebuilt() || d.ranUnder(s.Claim) || s.Claim.missesStartOf(d) {
 		return false

@@ -164,7 +164,11 @@ type judge struct {
 func (j *judge) step(context.Context) {
 	now, s, was := time.Now(), j.State(), j.fitness.unfit
 	if self := j.self(s); self != nil && j.Err() == nil {
-		j.fitness.update(s, self, now, j.o.Lease)
+		current := *self
+		if j.Health().Bucket == "" { // the record shows the end of an outage only after the next renewal
+			current.Health.Bucket = ""
+		}
+		j.fitness.update(s, &current, now, j.o.Lease)
 	} else { // the record is outdated
 		j.fitness.worseSince, j.fitness.faultAt = nil, now
 	}
@@ -197,6 +201,10 @@ type bucketProbe struct {
 func (p *bucketProbe) step(ctx context.Context) {
 	var urgent, write bool
 	p.health.edit(func(h *Health) { urgent, write = h.Bucket != "", p.health.uploadsFail })
+	// Until the checks of the start pass, a probe can only fail, and its retries would delay the one that succeeds.
+	if self := p.self(p.State()); urgent && self != nil && self.Unchecked {
+		return
+	}
 	for _, n := range p.State().Nodes {
 		if n.Status == Online && n.Health.Bucket != "" {
 			urgent, write = urgent || !n.Health.Unfit && p.Err() == nil, true
