@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 )
@@ -63,15 +62,7 @@ func TestLatestTimestampCoversWhatCompactionHasRemoved(t *testing.T) {
 	n.addSegment(time.Minute)
 	kept := add(t, n.log, 0, 1)
 	must(t, n.log.Roll())
-	s := n.log.Snapshot()
-	c, err := s.NewCleaned(0, 2, tiers.SegmentID{1})
-	s.Release()
-	must(t, err)
-	must(t, c.Append(kept))
-	_, err = c.Finish(nil)
-	must(t, err)
-	must(t, n.log.Swap(c))
-	c.Close()
+	n.compactTo(kept)
 
 	must(t, n.log.DropBefore(2))
 	n.wantLatest(allowedAhead)

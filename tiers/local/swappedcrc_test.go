@@ -7,6 +7,20 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 )
 
+// compactTo replaces the offsets [0,2) with one batch.
+func (n *node) compactTo(kept []byte) {
+	n.t.Helper()
+	s := n.log.Snapshot()
+	c, err := s.NewCleaned(0, 2, tiers.SegmentID{1})
+	s.Release()
+	must(n.t, err)
+	defer c.Close()
+	must(n.t, c.Append(kept))
+	_, err = c.Finish(nil)
+	must(n.t, err)
+	must(n.t, n.log.Swap(c))
+}
+
 // A stale checksum would make a new segment pass for the rewrite that had the same base offset.
 func TestTruncationClearsSwappedChecksums(t *testing.T) {
 	for name, truncate := range map[string]func(*Log) error{
@@ -17,15 +31,7 @@ func TestTruncationClearsSwappedChecksums(t *testing.T) {
 			n := newNode(t, mem.New())
 			kept := add(t, n.open(), 0, 2)
 			must(t, n.log.Roll())
-			s := n.log.Snapshot()
-			c, err := s.NewCleaned(0, 2, tiers.SegmentID{1})
-			s.Release()
-			must(t, err)
-			must(t, c.Append(kept))
-			_, err = c.Finish(nil)
-			must(t, err)
-			must(t, n.log.Swap(c))
-			c.Close()
+			n.compactTo(kept)
 			if n.losePower().Segments()[0].SwappedCRC == 0 {
 				t.Fatal("the swapped segment has no checksum after a restart")
 			}
