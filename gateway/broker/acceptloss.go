@@ -54,6 +54,9 @@ func (b *Broker) openDespiteLoss(ctx context.Context, s *slot) (moved bool, err 
 	if err != nil {
 		return false, tiers.E(tiers.Other, opAcceptLoss, id.Name.String(), "%w", err)
 	}
+	if moved, err := b.yieldToReturned(ctx, s, ends, id.Replicas); moved || err != nil {
+		return moved, err
+	}
 	accepted := &acceptance{replicaLineage: ends.BestLineage(b.row(id.Name))}
 	for _, e := range ends {
 		accepted.replicaEnd = max(accepted.replicaEnd, e.OnDisk)

@@ -6,8 +6,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/google/uuid"
-
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/acceptedloss"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
@@ -22,29 +20,22 @@ const continuationWait = time.Second
 func (r *lossRecord) Continuations(ctx context.Context, id partition.Identity) ([]partition.Continuation, error) {
 	known, err := r.read(ctx)
 	var out []partition.Continuation
-	for _, c := range known.continuations {
-		if c.Of(id.ID, id.Gen) {
-			out = append(out, partition.Continuation{ID: c.ID, At: c.At, Epoch: c.Epoch})
-		}
+	for _, c := range known.continuations[historyOf(id)] {
+		out = append(out, partition.Continuation{ID: c.ID, At: c.At, Epoch: c.Epoch})
 	}
-	for _, c := range known.resumptions {
-		if c.Of(id.ID, id.Gen) {
-			out = append(out, partition.Continuation{ID: c.ID, At: c.At, Epoch: c.Epoch, Provisional: true})
-		}
+	for _, c := range known.resumptions[historyOf(id)] {
+		out = append(out, partition.Continuation{ID: c.ID, At: c.At, Epoch: c.Epoch, Provisional: true})
 	}
 	return out, err
 }
 
-func (r *lossRecord) RecordContinuation(ctx context.Context, id partition.Identity, at tiers.Offset) error {
-	return r.addContinuations(ctx, []acceptedloss.Continuation{newContinuation(id.ID, id.Gen, id.Epoch, at)}, nil)
+func historyOf(id partition.Identity) acceptedloss.History {
+	return acceptedloss.History{ID: id.ID, Gen: id.Gen}
 }
 
-func newContinuation(
-	id tiers.PartitionID, gen tiers.HistoryGen, epoch tiers.LeaderEpoch, at tiers.Offset,
-) acceptedloss.Continuation {
-	return acceptedloss.Continuation{
-		ID: uuid.NewString(), Topic: id.Topic, Partition: id.Index, Gen: gen, At: at, Epoch: epoch,
-	}
+func (r *lossRecord) RecordContinuation(ctx context.Context, id partition.Identity, at tiers.Offset) error {
+	c := acceptedloss.NewContinuation(id.ID, id.Gen, id.Epoch, at)
+	return r.addContinuations(ctx, []acceptedloss.Continuation{c}, nil)
 }
 
 func (r *lossRecord) addContinuations(ctx context.Context, added, resumed []acceptedloss.Continuation) error {
@@ -67,9 +58,10 @@ func (b *Broker) recordContinuations(
 		}
 		inWAL := max(p.LogStart, b.wal.Writer(wal.Partition{ID: id, Gen: p.Gen, Seal: p.Seal}).Status().End)
 		if onDisk, all := ends[id].LongestOnDisk(p); onDisk > inWAL || !all {
-			added, givesUp = append(added, newContinuation(id, p.Gen, p.Epoch, max(onDisk, inWAL))), givesUp || !all
+			added = append(added, acceptedloss.NewContinuation(id, p.Gen, p.Epoch, max(onDisk, inWAL)))
+			givesUp = givesUp || !all
 		} else {
-			resumed = append(resumed, newContinuation(id, p.Gen, p.Epoch, max(inWAL, p.Seal.Offset)))
+			resumed = append(resumed, acceptedloss.NewContinuation(id, p.Gen, p.Epoch, max(inWAL, p.Seal.Offset)))
 		}
 	}
 	if len(added)+len(resumed) == 0 {

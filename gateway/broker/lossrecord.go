@@ -1,7 +1,7 @@
 package broker
 
 import (
-	"cmp"
+	"bytes"
 	"context"
 	"slices"
 	"sync/atomic"
@@ -27,9 +27,9 @@ type lossRecord struct {
 }
 
 type lossDocument struct {
-	losses        []acceptedloss.Loss
-	continuations []acceptedloss.Continuation
-	resumptions   []acceptedloss.Continuation
+	body                       []byte
+	losses                     []acceptedloss.Loss
+	continuations, resumptions map[acceptedloss.History][]acceptedloss.Continuation
 }
 
 // outdate makes the next lookup read the document.
@@ -61,15 +61,25 @@ func (r *lossRecord) read(ctx context.Context) (none lossDocument, _ error) {
 		if err != nil {
 			return none, err
 		}
-		losses, err := acceptedloss.Decode(d.Body)
-		continuations, unread := acceptedloss.Continuations(d.Body)
-		resumptions, _ := acceptedloss.Resumptions(d.Body) // it fails like the others
-		if err = cmp.Or(err, unread); err != nil {
+		if err := r.known.update(d.Body); err != nil {
 			return none, err
 		}
-		r.known, r.readAt = lossDocument{losses, continuations, resumptions}, at
+		r.readAt = at
 	}
 	return r.known, nil
+}
+
+// update decodes a body if it has changed. Every leader epoch reads it, and a rebuild adds an entry for each partition.
+func (known *lossDocument) update(body []byte) error {
+	if bytes.Equal(body, known.body) {
+		return nil
+	}
+	d, err := acceptedloss.Decode(body)
+	if err != nil {
+		return err
+	}
+	*known = lossDocument{body, d.Losses, acceptedloss.ByHistory(d.Continuations), acceptedloss.ByHistory(d.Resumptions)}
+	return nil
 }
 
 func (r *lossRecord) RecordLosses(ctx context.Context, id partition.Identity, lost []partition.AcceptedLoss) error {
@@ -111,8 +121,9 @@ func (b *Broker) announceLosses(ctx context.Context, tp tiers.TopicPartition) er
 	b.host.losses.outdate()
 	known, err := b.host.losses.read(ctx)
 	accepted := func(l acceptedloss.Loss) bool { return l.Of(id.ID, id.Gen) && l.Accepted == id.Epoch }
-	continued := func(c acceptedloss.Continuation) bool { return c.Of(id.ID, id.Gen) && c.Epoch == id.Epoch }
-	recorded := slices.ContainsFunc(known.losses, accepted) || slices.ContainsFunc(known.continuations, continued)
+	continued := func(c acceptedloss.Continuation) bool { return c.Epoch == id.Epoch }
+	recorded := slices.ContainsFunc(known.losses, accepted) ||
+		slices.ContainsFunc(known.continuations[historyOf(id)], continued)
 	if err == nil && !recorded {
 		return nil
 	}

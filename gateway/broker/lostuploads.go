@@ -2,8 +2,10 @@ package broker
 
 import (
 	"context"
+	"errors"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/internal/promotion"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -38,4 +40,51 @@ func (h *host) lostUpload(id partition.Identity) partition.LostUpload {
 		return partition.LostUpload{End: t.End, Epoch: t.Epoch}
 	}
 	return partition.LostUpload{}
+}
+
+// lostUpload returns the error of the last attempt to open the partition, if its log lacked a lost upload.
+func (s *slot) lostUpload() (*partition.LostUploadError, bool) {
+	return errors.AsType[*partition.LostUploadError](s.state.Load().err)
+}
+
+// yieldToReturned elects the best log if this node lacks a lost upload, and one of the holders has returned with it.
+// ends has the answers of the followers.
+func (b *Broker) yieldToReturned(
+	ctx context.Context, s *slot, ends cluster.LogEnds, holders []tiers.NodeID,
+) (moved bool, _ error) {
+	if lost, ok := s.lostUpload(); !ok || !ends.Reach(holders, lost.Upload.Epoch, lost.Upload.End) {
+		return false, nil
+	}
+	id := s.identity
+	rules := map[tiers.PartitionID]cluster.Rule{id.ID: cluster.YieldToBest(id.Epoch, ends)}
+	err := b.o.Cluster.Apply(ctx, "resign leadership", rules)[id.ID]
+	return err == nil, err
+}
+
+// reopenOnReturned is yieldToReturned without an accepted loss. Every replica must then be open, and the holder must
+// have been in sync, because an unmounted volume may have later records. It returns cause if there is no holder.
+func (b *Broker) reopenOnReturned(ctx context.Context, s *slot, cause error) error {
+	lost, ok := s.lostUpload()
+	if !ok {
+		return cause
+	}
+	id := s.identity
+	ends := b.openLogEnds(ctx, replicasOf(id))[id.ID]
+	if !ends.Reach(id.Replicas, lost.Upload.Epoch, lost.Upload.End) {
+		return cause
+	}
+	var inSync []tiers.NodeID
+	if len(ends) >= len(id.Replicas)-1 {
+		inSync = b.host.lostUploads[id.ID].InSync
+	}
+	moved, err := b.yieldToReturned(ctx, s, ends, inSync)
+	if err != nil {
+		return err
+	}
+	if !moved {
+		return tiers.E(tiers.StorageFailed, opReopen, id.Name.String(), "a running replica has the records that the "+
+			"bucket has lost, but an absent disk may have later ones: start all replicas with their own disks and retry, "+
+			"or continue with that replica's log with `strandline topic reopen TOPIC --accept-loss`")
+	}
+	return b.AwaitLeader(ctx, id.Name, id.Epoch)
 }

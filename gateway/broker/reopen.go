@@ -98,7 +98,10 @@ func (b *Broker) Reopen(ctx context.Context, topic string, index int32, acceptLo
 	if s, err = b.host.slotOf(tp); err != nil { // a follower that has opened may have begun a new epoch
 		return err
 	}
-	return b.host.retry(ctx, s, nil)
+	if err := b.host.retry(ctx, s, nil); err != nil {
+		return b.reopenOnReturned(ctx, s, err)
+	}
+	return nil
 }
 
 const opReopen = "reopen partition"

@@ -43,7 +43,7 @@ func (r *run) storeLost(ctx context.Context) error {
 		}
 		r.state.Segments = append(r.state.Segments, rows...)
 	}
-	err := r.recordWALLosses()
+	err := r.recordForReplicas()
 	r.state.Sort()
 	return err
 }
@@ -68,8 +68,18 @@ func (r *run) acceptWALLoss(t *control.Topic, p *control.Partition, gaps []seal.
 	}
 }
 
-func (r *run) recordWALLosses() (err error) {
-	if len(r.lostInWAL) == 0 {
+// noteResumption notes where an object-first partition of a cluster resumes, for the replicas whose disks return later.
+// A partition that awaits its replicas may continue after one of them, so its election records that instead. During a
+// recovery, so may the leader of any other partition.
+func (r *run) noteResumption(id tiers.PartitionID, p *control.Partition, end tiers.Offset) {
+	if r.opts.KeepReplicas && p.Seal.Sealed() && !p.Placement.Rebuilt && !r.opts.Recovering {
+		r.resumptions = append(r.resumptions, acceptedloss.NewContinuation(id, p.Gen, p.Epoch, end))
+	}
+}
+
+// recordForReplicas adds the WAL's losses and the resumptions to the state.
+func (r *run) recordForReplicas() error {
+	if len(r.lostInWAL)+len(r.resumptions) == 0 {
 		return nil
 	}
 	st := &r.state
@@ -77,8 +87,12 @@ func (r *run) recordWALLosses() (err error) {
 	if i < 0 {
 		i, st.Documents = len(st.Documents), append(st.Documents, control.Document{Kind: acceptedloss.Kind})
 	}
+	body, err := acceptedloss.Add(st.Documents[i].Body, r.lostInWAL, nil)
+	if err != nil {
+		return err
+	}
 	st.DocumentVersion++
 	st.Documents[i].Version = st.DocumentVersion
-	st.Documents[i].Body, err = acceptedloss.Add(st.Documents[i].Body, r.lostInWAL, nil)
+	st.Documents[i].Body, err = acceptedloss.Continue(body, nil, r.resumptions)
 	return err
 }

@@ -165,11 +165,14 @@ func (r *run) keepFacts(database control.State) (err error) {
 		return err
 	}
 	k.indexTails()
+	inSync := inSyncReplicas(r.state)
 	for id, rows := range k.uploads {
 		last, _ := plan.Uploads{Rows: slices.Values(rows)}.Tail()
-		if earlier := k.tails[id]; earlier.Gen != last.Gen || earlier.End < last.End {
+		earlier, epoch := k.tails[id], last.Epochs.Last()
+		same := earlier.End == last.End && earlier.Epoch == epoch // other replicas may be in sync by now
+		if same || earlier.Gen != last.Gen || earlier.End < last.End {
 			k.tails[id] = promotion.Tail{
-				Topic: id.Topic, Index: id.Index, Gen: last.Gen, End: last.End, Epoch: last.Epochs.Last(),
+				Topic: id.Topic, Index: id.Index, Gen: last.Gen, End: last.End, Epoch: epoch, InSync: inSync[id],
 			}
 		}
 	}

@@ -45,6 +45,7 @@ func (r *run) recoverPartition(t *control.Topic, p *control.Partition, found []*
 	case r.opts.Recovering && t.Configs["remote.storage.enable"] != "false": // otherwise they were deleted on request
 		r.noteLostTail(id, judgment)
 	}
+	r.noteResumption(id, p, judgment.LogEnd)
 	rep := PartitionReport{
 		Topic: t.Name, ID: t.ID, Index: p.Index, LogStart: judgment.LogStart, LogEnd: judgment.LogEnd, Epoch: p.Epoch,
 		Gaps: []Gap{}, Problems: []Problem{}, Seal: sealed, OpenTransactions: r.wal.OpenTransactions(id, p.Gen),

@@ -177,6 +177,9 @@ type pass struct {
 	lost      []remote.SegmentMeta // the ranges of classic partitions whose loss is accepted
 	lostInWAL []acceptedloss.Loss  // and those of object-first ones
 	repeats   []repeat
+
+	resumptions []acceptedloss.Continuation // see noteResumption
+
 	// walDamaged means that missing WAL objects stay in the index.
 	walDamaged bool
 	// generation is the claim generation before this run took the claim.
@@ -191,6 +194,7 @@ type pass struct {
 
 	lostTails    []promotion.Tail // see noteLostTail
 	lostRewrites []tiers.TopicID  // see recordLostRewrites
+	lostDisks    int              // the partitions that a recovery continues without their last in-sync replica's records
 
 	deletion suspension.Record
 	kept     *keeping               // nil unless the surviving database's facts are kept

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/gateway/internal/promotion"
 	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
 	"github.com/strandline-io/strandline/tiers"
@@ -25,7 +26,10 @@ func (r *run) assignReplicas(p *control.Partition) {
 	case !r.opts.InPlace: // the other replicas learn from the leader where the log resumes
 		p.Leader, p.InSync, p.Placement.DiskLost, p.Placement.Rebuilt = p.Replicas[0], p.Replicas[:1:1], false, false
 	case r.opts.Recovering && !p.Seal.Switching(): // any disk may be ahead of the bucket
-		p.Placement.Rebuilt = !p.Placement.DiskLost
+		if p.Placement.DiskLost {
+			r.lostDisks++
+		}
+		p.Placement.DiskLost, p.Placement.Rebuilt = false, true
 	default: // the replicas of a sealed partition have accepted no records since the seal was published
 		p.Placement.Rebuilt = len(p.Replicas) > 1 && !p.Seal.Sealed() && !p.Placement.DiskLost
 	}
@@ -76,6 +80,10 @@ func (r *run) recordLostRewrites() error {
 func (r *run) noteOutdatedReplicas() error {
 	if !r.opts.Recovering || !r.opts.KeepReplicas {
 		return nil
+	}
+	if r.lostDisks > 0 {
+		r.report.Note("the last in-sync replica of %s has lost records; each continues with its best remaining log, or "+
+			"with the bucket", human.Count(r.lostDisks, "partition"))
 	}
 	settings, err := topicconfig.NewReplicated(true, true, r.opts.Defaults)
 	if err != nil {

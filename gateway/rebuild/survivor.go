@@ -113,6 +113,10 @@ func (r *run) noteLostCommits() {
 		r.report.Note("object-first partitions that were written after the round can stay offline until you stop all "+
 			"nodes and run `strandline recover`, which keeps the records on disk: %s", strings.Join(names, ", "))
 	}
+	if len(names) > 0 && !r.opts.Recovering && r.opts.KeepReplicas {
+		r.report.Note("if the disks with those records are absent, the partitions open at the backup's end instead, and " +
+			"assign the later offsets again: start every node with its disk before you start any producer")
+	}
 }
 
 // noteLaterTopics names the topics and partitions that the promotion drops. Their directories carry only the ID.

@@ -6,6 +6,7 @@ package rebuild
 import (
 	"slices"
 
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/promotion"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/plan"
@@ -65,4 +66,17 @@ func (r *Report) LostTail(id tiers.PartitionID, gen tiers.HistoryGen) tiers.Offs
 		return tail.End
 	}
 	return 0
+}
+
+// inSyncReplicas returns the replicas that have every committed record, for the partitions that are known to have some.
+func inSyncReplicas(st control.State) map[tiers.PartitionID][]tiers.NodeID {
+	out := map[tiers.PartitionID][]tiers.NodeID{}
+	for _, t := range st.Topics {
+		for _, p := range t.Partitions {
+			if !p.Placement.Leaderless() {
+				out[tiers.PartitionID{Topic: t.ID, Index: p.Index}] = p.InSync
+			}
+		}
+	}
+	return out
 }

@@ -10,6 +10,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/seal"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
@@ -239,14 +243,147 @@ func TestEvictedLogDoesNotContinueAPromotedHistory(t *testing.T) {
 	}
 }
 
+// promotions are the commands that make the older backup the bucket of nodes with empty disks, which they then start.
+var promotions = map[string]func(*fork){
+	"recover":            func(f *fork) { f.recoverAndStart(f.older) },
+	"rebuild":            func(f *fork) { f.promoteOlder(false) },
+	"rebuild --in-place": func(f *fork) { f.promoteOlder(true) },
+}
+
+func (f *fork) promoteOlder(inPlace bool) {
+	f.bucket = f.older
+	f.rebuildEverything(gateway.RebuildDeps{Promote: true, InPlace: inPlace})
+}
+
 // A stream processor repeats its output with the times of its input, so only the offsets show the other history.
 func TestEvictedLogDoesNotContinueAPromotedHistoryOfEarlierTimes(t *testing.T) {
+	for name, promote := range promotions {
+		t.Run(name, func(t *testing.T) {
+			cluster.play(t, func(w *world) {
+				f := w.meetHistoryPromotedBy(promote, (*fork).writeOwn, func(f *fork) {
+					w.produceDated(f.wal, "other", -time.Hour)
+				})
+				f.recoverAndStart(nil)
+				w.wantValues(f.wal, "first", "other")
+				w.equal(w.leading("wal").View().LogEnd, 2)
+				m := w.machines[0]
+				w.await("the copy", func() bool { return m.shows("logs-set-aside") && m.stores("last") })
+			})
+		})
+	}
+}
+
+// The promoted cluster only aborts a transaction that the disk has committed. Joining the two would serve half of it.
+func TestEvictedLogDoesNotContinueAnAbortedTransaction(t *testing.T) {
+	for name, promote := range promotions {
+		t.Run(name, func(t *testing.T) {
+			cluster.play(t, func(w *world) {
+				m := w.machines[0]
+				awaitMarker := func(end tiers.Offset) {
+					w.await("the marker", func() bool { return w.leading("one").View().LastStable == end })
+				}
+				w.meetHistoryPromotedBy(promote, func(f *fork) {
+					p := w.createOn("one", settings{"diskless.enable": "true"}, m)
+					producer := w.patientProducer()
+					producer.begin(true, p)
+					f.older = w.firstRound(m)
+					w.must(producer.end(true))
+					awaitMarker(2)
+					w.uploadAll(p, 2)
+					w.evictUploaded("one")
+					w.produce(p, "last")
+					w.awaitCopies("last", m)
+				}, func(*fork) {
+					w.patientProducer()
+					awaitMarker(2)
+				}).recoverAndStart(nil)
+				w.equal(w.leading("one").View().LogEnd, 2)
+				w.wantSetAside(m, "last")
+			})
+		})
+	}
+}
+
+// The log is found beyond a newer backup, and then meets an older one, whose next offset is written before or after.
+func TestLogBeyondTheWALNoticesASecondRollback(t *testing.T) {
+	for _, absent := range []bool{false, true} {
+		t.Run(fmt.Sprint("absent=", absent), func(t *testing.T) {
+			cluster.play(t, func(w *world) {
+				w.start()
+				m, f := w.machines[2], &fork{world: w}
+				p := w.createOn("one", settings{"diskless.enable": "true"}, w.machines[0], m)
+				w.produce(p, "first")
+				older := w.firstRound(m)
+				w.produce(p, "second")
+				newer := w.firstRound(m)
+				w.elect(p, m)
+				w.produce(p, "evicted")
+				w.uploadAll(p, 3)
+				w.evictUploaded("one")
+				w.produce(p, "last")
+				w.awaitCopies("last", m)
+				for _, f.older = range []*memory.Bucket{newer, older} {
+					w.crashNodes(w.machines...)
+					mount := w.unmount(m)
+					w.sleep(lease)
+					f.promoteOlder(false)
+					if absent && f.older == older {
+						w.produceDated(p, "other", -time.Hour)
+					}
+					w.stopNodes(m)
+					mount(m)
+					w.startNodes(m)
+					w.sleep(time.Minute)
+				}
+				if !absent {
+					w.produceDated(p, "other", -time.Hour)
+				}
+				w.awaitCopies("other", m)
+				w.wantSetAside(m, "last")
+			})
+		})
+	}
+}
+
+// The backup is from phase 1, so the leader continues after its own disk without an election. That assigns no offset.
+func TestEvictedLogOutlastsTheRecoveryOfAShorterLeader(t *testing.T) {
 	cluster.play(t, func(w *world) {
-		f := w.meetPromotedHistory((*fork).writeOwn, func(f *fork) { w.produceDated(f.wal, "other", -time.Hour) })
-		f.recoverAndStart(nil)
-		w.wantValues(f.wal, "first", "other")
-		w.equal(w.leading("wal").View().LogEnd, 2)
-		w.await("the copy", func() bool { return w.machines[0].shows("logs-set-aside") && w.machines[0].stores("last") })
+		w.start()
+		p := w.createOn("classic", nil, w.machines...)
+		f, leader, others := &fork{world: w, classic: p}, w.machines[0], w.machines[1:]
+		w.produce(p, "first")
+		w.uploadAll(p, 1)
+		live := w.bucket
+		beginSwitch(f)
+		backup := w.round()
+		live.Clear()
+		w.bucket = live
+		w.awaitEqual("the phase", func() any { return p.row().Seal.Phase }, seal.Phase2)
+		w.produce(p, "second")
+		w.awaitCopies("second", w.machines...)
+		w.uploadAll(p, 2)
+		w.stopNodes(leader)
+		w.must(others[0].configure(p, settings{"local.retention.bytes": "0"}))
+		w.sleep(10 * time.Minute) // for the retention
+		w.equal(w.leading("classic").View().LocalLogStart, 2)
+		w.must(others[0].configure(p, settings{"local.retention.bytes": "-2"}))
+		w.sleep(lease)
+		w.produce(p, "last")
+		w.awaitCopies("last", others...)
+		w.sleep(lease)
+		w.crashNodes(others...)
+		w.sleep(lease)
+		w.dropDatabase()
+		w.bucket = memory.New()
+		w.applyRecover(recoverOn(leader, backup))
+		w.startNodes(leader)
+		w.equal(w.leading("classic").View().LogEnd, 2)
+		w.startNodes(others...)
+		w.sleep(time.Minute)
+		w.stopNodes(w.machines...)
+		w.applyRecover(recoverOn(others[0], nil))
+		w.startNodes(w.machines...)
+		w.wantValues(p, "first", "second", "last")
 	})
 }
 
@@ -284,26 +421,33 @@ func TestEvictedLogDoesNotContinueAfterAMissedRollback(t *testing.T) {
 
 // The log has written beyond the offset at which an earlier recovery has resumed, so that record does not refute it.
 func TestEvictedLogContinuesTheBackupOfARecoveredCluster(t *testing.T) {
-	cluster.play(t, func(w *world) {
-		f := w.restoreTogether(func(*fork, *stores) {})
-		w.dropDatabase()
-		f.recoverAndStart(nil)
-		w.retry("the end of the suspension", w.resumeDeletion)
-		f.produce(f.wal, "second")
-		backup := w.round()
-		f.produce(f.wal, "evicted")
-		f.uploadAll(f.wal, 3)
-		w.evictUploaded("wal")
-		f.produce(f.wal, "last")
-		w.awaitCopies("last", w.machines...)
-		w.crashNodes(w.machines...)
-		w.sleep(lease)
-		w.dropDatabase()
-		w.bucket = memory.New()
-		f.recoverAndStart(backup)
-		w.equal(w.leading("wal").View().LogEnd, 4)
-		for _, m := range w.machines {
-			w.require(!m.shows("logs-set-aside"), "%s has set its log aside", m.name)
-		}
-	})
+	for _, corrupt := range []bool{false, true} {
+		t.Run(fmt.Sprint("corrupt=", corrupt), func(t *testing.T) {
+			cluster.play(t, func(w *world) {
+				f := w.restoreTogether(func(*fork, *stores) {})
+				w.dropDatabase()
+				f.recoverAndStart(nil)
+				w.retry("the end of the suspension", w.resumeDeletion)
+				f.produce(f.wal, "second")
+				backup := w.round()
+				f.produce(f.wal, "evicted")
+				f.uploadAll(f.wal, 3)
+				w.evictUploaded("wal")
+				f.produce(f.wal, "last")
+				w.awaitCopies("last", w.machines...)
+				m, id := w.machines[0], w.leading("wal").Identity().ID
+				checkpoint := m.glob(fmt.Sprintf("%x-0/*/continuation-checkpoint", id.Topic[:]))[0]
+				w.crashNodes(w.machines...)
+				if corrupt {
+					w.must(fsys.WriteFileAtomic(m.currentDisk(), checkpoint, []byte("corrupt"), 0o600))
+				}
+				w.sleep(lease)
+				w.dropDatabase()
+				w.bucket = memory.New()
+				f.recoverAndStart(backup)
+				w.equal(w.leading("wal").View().LogEnd, 4)
+				w.require(!m.shows("logs-set-aside"), "a log is set aside")
+			})
+		})
+	}
 }

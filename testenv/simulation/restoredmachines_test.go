@@ -29,7 +29,7 @@ func TestRestoredMachines(t *testing.T) {
 		t.Run(fmt.Sprint("seed-", seed), func(t *testing.T) {
 			draw := newDice(seed, 0)
 			pick(draw, []*deployment{singleNode, cluster}).play(t, func(w *world) {
-				(&restoreStory{fork: &fork{world: w}, draw: draw}).play()
+				(&restoreStory{fork: &fork{world: w}, draw: draw, promotion: newDice(seed, 1)}).play()
 			})
 		})
 	}
@@ -37,8 +37,9 @@ func TestRestoredMachines(t *testing.T) {
 
 type restoreStory struct {
 	*fork
-	draw   *dice
-	onDisk []string // the keys on the disks that the operator keeps
+	draw      *dice
+	promotion *dice    // decides how a promoted history begins and writes
+	onDisk    []string // the keys on the disks that the operator keeps
 
 	// emptyLogLeads means that an election has seen only empty disks, and one of them has stayed in sync.
 	emptyLogLeads bool
@@ -50,6 +51,7 @@ type machineHistory struct {
 	keys    map[string][]string // by topic and offset
 	backups []*memory.Bucket
 	left    stores
+	lag     time.Duration // of its records' timestamps
 	// mayPassForOlder means that its disks can join the other history: that began with a recovery, or they have not
 	// had the time to record that they went on after the snapshot.
 	mayPassForOlder bool
@@ -121,7 +123,13 @@ func (s *restoreStory) restore(common *machineHistory, promoted bool) *machineHi
 	s.note("promoting the last common backup")
 	s.discardNodes()
 	s.bucket = memory.New()
-	s.recoverAndStart(common.backups[len(common.backups)-1].Clone())
+	s.older = common.backups[len(common.backups)-1].Clone()
+	if !s.single() && s.promotion.oneIn(2) {
+		s.promoteOlder(false)
+	} else {
+		s.recoverAndStart(s.older)
+	}
+	restored.lag = pick(s.promotion, []time.Duration{0, time.Hour})
 	s.retry("the end of the suspension", s.resumeDeletion)
 	for topic, keys := range restored.keys {
 		restored.keys[topic] = keys[:s.leading(topic).View().LogEnd]
@@ -184,7 +192,8 @@ func (s *restoreStory) write(h *machineHistory, p *partition) {
 	topic, client := p.topic.name, s.franz()
 	defer client.Close()
 	key := fmt.Sprintf("%s-%s-%02d", h.name, topic, len(h.keys[topic]))
-	record := checked(client.ProduceSync(s.ctx, &kgo.Record{Topic: topic, Key: []byte(key)}).First())(s.world)
+	record := &kgo.Record{Topic: topic, Key: []byte(key), Timestamp: time.Now().Add(-h.lag)}
+	s.must(client.ProduceSync(s.ctx, record).FirstErr())
 	s.note("%s is at offset %d", key, record.Offset)
 	s.equal(record.Offset, len(h.keys[topic]))
 	h.keys[topic] = append(h.keys[topic], key)

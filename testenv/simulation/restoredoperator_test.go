@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
@@ -52,9 +53,20 @@ func (s *restoreStory) joinOtherCluster(own, other *machineHistory) {
 		s.sleep(lease)
 		s.write(other, p)
 		topic := p.topic.name
-		records := s.keys(topic)
+		records := s.keysAfterRepair(p)
 		s.require(len(records) == len(other.keys[topic]) && other.has(topic, records), "%s has %v", topic, records)
 	}
+}
+
+// keysAfterRepair follows the status if a read finds a gap, as when the leader has evicted an upload that was undone.
+func (w *world) keysAfterRepair(p *partition) map[tiers.Offset]string {
+	records := w.keys(p.topic.name)
+	if conditions, _ := w.leaderOf(p).conditions(); containing(conditions, "strandline verify "+p.String()) != nil {
+		return records
+	}
+	w.note("verifying %s", p)
+	checked(w.awaitLeader(p).Verify(w.ctx, 0, true))(w)
+	return w.keys(p.topic.name)
 }
 
 func (s *restoreStory) recoverFromAny(own, other *machineHistory) {

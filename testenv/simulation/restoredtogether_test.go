@@ -17,6 +17,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
+	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
@@ -232,6 +233,33 @@ func TestBackupThatOverlapsAStartContinuesItsHistory(t *testing.T) {
 			f.recoverAndStart(own)
 			f.wantBoth("first", "evicted", "last")
 		})
+	})
+}
+
+// The previous owner writes until it is fenced, so the rebuild amends a mark that the round has already copied.
+func TestBackupThatOverlapsARebuildContinuesItsHistory(t *testing.T) {
+	cluster.play(t, func(w *world) {
+		f := w.restoreTogether(writeOthers)
+		w.startNodes(w.machines...)
+		claim, fence, ended := make(chan struct{}), make(chan struct{}), make(chan struct{})
+		claiming := w.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: control.ClaimKey, Hold: claim})
+		go func() {
+			w.rebuild(true)
+			close(ended)
+		}()
+		w.await("the claim", func() bool { return claiming() > 0 })
+		f.produce(f.wal, "late")
+		w.crashNodes(w.machines...)
+		fencing := w.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: remote.WALPrefix, Hold: fence})
+		close(claim)
+		w.await("the fence", func() bool { return fencing() > 0 })
+		w.must(w.roundTo(f.older))
+		close(fence)
+		<-ended
+		w.startNodes(w.machines...)
+		f.uploadAll(f.wal, 2)
+		w.sleep(time.Minute) // for the WAL to release the round's objects
+		w.must(w.roundTo(f.older))
 	})
 }
 
@@ -460,5 +488,29 @@ func TestReturningDiskYieldsInAnEpochOfItsSwitch(t *testing.T) {
 		w.startNodes(m)
 		w.wantValues(p, "first", "other", "another")
 		w.wantSetAside(m, "switched")
+	})
+}
+
+// The disk has run too briefly after the snapshot to notice the restore, which has undone the upload of "second".
+func TestVerifyRepairsWhatAnUnnoticedDiskHasEvicted(t *testing.T) {
+	cluster.play(t, func(w *world) {
+		var late *mem.FS
+		m := w.machines[0]
+		f := w.restoreTogether(func(f *fork, saved *stores) {
+			f.produce(f.classic, "second")
+			w.awaitCopies("second", w.machines...)
+			*saved = w.stores().clone()
+			f.uploadAll(f.classic, 2)
+			w.evictUploaded("classic")
+			late = m.currentDisk().KillCopy()
+		})
+		w.startNodes(w.machines...)
+		w.sleep(time.Minute)
+		w.stopNodes(m)
+		m.crash(func(*mem.FS) *mem.FS { return late })
+		w.startNodes(m)
+		w.elect(f.classic, m)
+		w.equal(len(w.keys("classic")), 1)
+		w.equal(len(w.keysAfterRepair(f.classic)), 2)
 	})
 }

@@ -206,6 +206,10 @@ func TestOriginalThatCrashedAtOnceKeepsACopyBesideASwitch(t *testing.T) {
 // meetPromotedHistory loses the database of a cluster that began with a backup and has run continued. Its bucket then
 // gets the disks of the original, which had run own since that backup. The nodes are down.
 func (w *world) meetPromotedHistory(own, continued func(*fork)) *fork {
+	return w.meetHistoryPromotedBy(promotions["recover"], own, continued)
+}
+
+func (w *world) meetHistoryPromotedBy(promote, own, continued func(*fork)) *fork {
 	var original stores
 	f := w.restoreTogether(func(f *fork, _ *stores) {
 		own(f)
@@ -214,7 +218,7 @@ func (w *world) meetPromotedHistory(own, continued func(*fork)) *fork {
 	w.wipeNodes(w.machines...)
 	w.dropDatabase()
 	w.bucket = memory.New()
-	f.recoverAndStart(f.older)
+	promote(f)
 	continued(f)
 	original.bucket = w.bucket
 	w.rollBackAllBut(nil, original)

@@ -133,6 +133,129 @@ func TestVolumesThatReturnFillTheGapAfterABackup(t *testing.T) {
 	})
 }
 
+// uploadBeyondABackup returns a partition with "first" and "uploaded" on every node, and a backup of the former.
+func (w *world) uploadBeyondABackup() (*partition, *memory.Bucket) {
+	w.start()
+	p := w.createOn("classic", settings{"min.insync.replicas": "1"}, w.machines...)
+	w.produce(p, "first")
+	w.uploadAll(p, 1)
+	backup := w.firstRound(w.machines[0])
+	w.produce(p, "uploaded")
+	w.uploadAll(p, 2)
+	w.awaitCopies("uploaded", w.machines...)
+	return p, backup
+}
+
+// recoverUnmounted loses the bucket of nodes that are down, and starts them from a backup without their volumes. The
+// elected replica cannot open, because the database knows of later uploads.
+func (w *world) recoverUnmounted(backup *memory.Bucket) (mount func(...*machine)) {
+	w.sleep(lease)
+	w.bucket = memory.New()
+	mountOne := w.unmount(w.machines...)
+	w.applyRecover(recoverOn(w.machines[0], backup))
+	w.startNodes(w.machines...)
+	w.sleep(time.Minute)
+	w.rejected(w.reopenClassic(false), "start all replicas with their own disks and run")
+	return func(machines ...*machine) {
+		w.stopNodes(machines...)
+		for _, m := range machines {
+			mountOne(m)
+		}
+		w.startNodes(machines...)
+		w.sleep(time.Minute)
+	}
+}
+
+func (w *world) reopenClassic(acceptLoss bool) error {
+	return w.machines[2].admin().Reopen(w.ctx, "classic", 0, acceptLoss)
+}
+
+const absentDiskRefusal = "an absent disk may have later ones"
+
+func TestReopenElectsTheOneVolumeThatReturns(t *testing.T) {
+	for _, acceptLoss := range []bool{false, true} {
+		t.Run(fmt.Sprint("acceptLoss=", acceptLoss), func(t *testing.T) {
+			cluster.play(t, func(w *world) {
+				p, backup := w.uploadBeyondABackup()
+				w.produce(p, "last")
+				w.awaitCopies("last", w.machines...)
+				w.crashNodes(w.machines...)
+				mount := w.recoverUnmounted(backup)
+				w.stopNodes(w.machines[1])
+				mount(w.machines[2])
+				w.rejected(w.reopenClassic(false), absentDiskRefusal)
+				if !acceptLoss {
+					w.startNodes(w.machines[1])
+					w.sleep(time.Minute)
+				}
+				w.must(w.reopenClassic(acceptLoss))
+				w.wantValues(p, "first", "uploaded", "last")
+				w.awaitCopies("last", w.machines[0])
+			})
+		})
+	}
+}
+
+func TestReopenAwaitsAVolumeThatWasInSync(t *testing.T) {
+	cluster.play(t, func(w *world) {
+		p, backup := w.uploadBeyondABackup()
+		a, b, c := w.machines[0], w.machines[1], w.machines[2]
+		w.stopNodes(c)
+		w.produce(p, "last")
+		w.crashNodes(a, b)
+		mount := w.recoverUnmounted(backup)
+		mount(c)
+		w.rejected(w.reopenClassic(false), absentDiskRefusal)
+		mount(b)
+		w.must(w.reopenClassic(false))
+		w.wantValues(p, "first", "uploaded", "last")
+	})
+}
+
+// Only an epoch without records shows that the longer log ends with a discarded one.
+func TestReopenElectsNoDiscardedRecord(t *testing.T) {
+	cluster.play(t, func(w *world) {
+		p, backup := w.uploadBeyondABackup()
+		a, b, c := w.machines[0], w.machines[1], w.machines[2]
+		w.stopNodes(b, c)
+		w.sleep(lease)
+		w.produce(p, "discarded")
+		w.failOver(p, b, a)
+		w.startNodes(c)
+		w.elect(p, c)
+		w.crashNodes(b, c)
+		w.recoverUnmounted(backup)(a, b)
+		w.must(w.reopenClassic(false))
+		w.wantValues(p, "first", "uploaded")
+	})
+}
+
+// The volumes return to a promoted backup. Their classic logs await a recovery, and the others are beyond its WAL.
+func TestOneRecoveryTakesAllLogsOfVolumesThatReturn(t *testing.T) {
+	cluster.play(t, func(w *world) {
+		var original stores
+		f := w.restoreTogether(func(f *fork, _ *stores) {
+			f.produce(f.classic, "own")
+			f.produce(f.wal, "own")
+			w.awaitCopies("own", w.machines...)
+			w.sleep(lease)
+			original = w.stores().clone()
+		})
+		f.promoteOlder(false)
+		w.stopNodes(w.machines...)
+		for i, m := range w.machines {
+			m.crash(func(*mem.FS) *mem.FS { return original.disks[i] })
+		}
+		w.startNodes(w.machines...)
+		w.sleep(time.Minute)
+		w.stopNodes(w.machines...)
+		w.require(f.classic.row().Placement.DiskLost, "the classic partition has a leader")
+		w.must(containing(w.applyRecover(recoverOn(w.machines[0], nil)).Notes, "replica of 1 partition has lost records"))
+		w.startNodes(w.machines...)
+		f.wantBoth("first", "own")
+	})
+}
+
 // The disk was stopped, and the one that has replaced it has a higher stamp, so no stamp shows the rollback.
 func TestReplacedDiskIsComparedWhenItReturns(t *testing.T) {
 	cluster.play(t, func(w *world) {

@@ -9,8 +9,9 @@ package partition
 // replica sets its later records aside once, and notes that on its own disk, which stays true if the control database
 // is rolled back again.
 //
-// If no replica is beyond the WAL, the record is provisional. A disk that was absent keeps its later records, unless
-// the WAL has reused their offsets by the time it returns.
+// If no replica is known to be beyond the WAL, the record is provisional. A disk that was absent keeps its later
+// records, unless the WAL has reused one of their offsets by the time it returns. A transaction marker counts too: it
+// may abort a transaction that the disk has committed.
 //
 // Nothing is recorded if nobody has noticed the rollback. A replica that finds its log beyond the WAL notes that too,
 // and keeps its records for a recovery until the WAL reuses their offsets. rollbackwal.go covers a WAL that
@@ -32,7 +33,7 @@ type Continuation struct {
 	ID    string
 	At    tiers.Offset
 	Epoch tiers.LeaderEpoch // in which it was recorded; it can still rise until that epoch ends
-	// Provisional means that no replica was beyond At. It is neither a lower nor an upper bound.
+	// Provisional means that no replica was known to be beyond At. It is neither a lower nor an upper bound.
 	Provisional bool
 }
 
@@ -83,58 +84,76 @@ func DoubtLog(files fsys.FS, dir string, gen tiers.HistoryGen) error {
 	return local.WriteContinuationCheckpoint(files, dir, gen, c)
 }
 
-// applyContinuations sets aside the local records whose offsets were assigned again. It returns the offset of the
-// last continuation, or 0.
-func (s *state) applyContinuations(o opening) (last tiers.Offset, _ error) {
+// continuations is what the rest of an opening needs of the record.
+type continuations struct {
+	last   tiers.Offset   // of the last one that is not provisional, or 0
+	missed []Continuation // the provisional ones that noteIfAhead must still record as applied
+}
+
+// applyContinuations sets aside the local records whose offsets were assigned again.
+func (s *state) applyContinuations(o opening) (out continuations, _ error) {
 	corrupt, err := s.local.ContinuationCheckpoint(&s.continued)
 	if err != nil {
-		return 0, err
+		return out, err
 	}
 	if o.deps.Continuations == nil { // a single node has none, and only DoubtLog writes its checkpoint
 		s.continued.Kept = s.continued.Kept || corrupt
-		return 0, s.compareObjectFirstPart(o)
+		return out, s.compareObjectFirstPart(o)
 	}
 	all, err := o.deps.Continuations.Continuations(o.ctx, s.id)
 	if err != nil {
-		return 0, tiers.E(tiers.Other, "", "", "read where the log continues: %w", err)
+		return out, tiers.E(tiers.Other, "", "", "read where the log continues: %w", err)
 	}
 	for _, c := range all {
 		if !c.Provisional {
-			last = c.At
+			out.last = c.At
 		}
-		if c.Epoch >= s.id.Epoch || slices.Contains(s.continued.Applied, c.ID) {
-			continue
-		}
-		if c.Provisional {
+		switch {
+		case slices.Contains(s.continued.Applied, c.ID):
+		case c.Provisional && corrupt: // nothing shows that the log was absent
+			s.continued.Applied, out.missed = append(s.continued.Applied, c.ID), append(out.missed, c)
+		case c.Provisional:
 			s.applyProvisional(c)
-			continue
-		}
-		if err := s.setAsideFrom(c.At); err != nil {
-			return 0, err
-		}
-		if err := s.noteApplied(c); err != nil {
-			return 0, err
+			out.missed = append(out.missed, c)
+		case c.Epoch < s.id.Epoch:
+			if err := s.setAsideFrom(c.At); err != nil {
+				return out, err
+			}
+			if err := s.noteApplied(c); err != nil {
+				return out, err
+			}
 		}
 	}
 	if err := s.compareObjectFirstPart(o); err != nil {
-		return 0, err
+		return out, err
 	}
-	return last, s.compareWithWAL()
+	return out, s.compareWithWAL()
 }
 
 // applyProvisional treats a log that has missed c as if it had been found beyond the WAL at that time. A log that
 // the WAL has passed is compared with it instead.
 func (s *state) applyProvisional(c Continuation) {
-	if end := s.wal.status.End; !s.continued.Ahead && c.At < end && end < s.local.LogEnd() {
-		s.continued.Ahead, s.continued.WALEnd = true, c.At
-	}
-	if err := s.noteApplied(c); err != nil { // a log on a full disk must open
-		s.log.Warn("failed to record that the local log has followed a rebuild", "err", err)
+	if end := s.wal.status.End; c.At < end && end < s.local.LogEnd() {
+		s.continued.markAhead(c.At)
 	}
 }
 
-func (s *state) noteApplied(c Continuation) error {
-	s.continued.Applied = append(s.continued.Applied, c.ID)
+// markAhead notes an end of the WAL that the log was beyond, and reports whether that is new. The lowest one counts,
+// because another rollback can follow.
+func (c *continuationState) markAhead(walEnd tiers.Offset) bool {
+	if c.Ahead && c.WALEnd <= walEnd {
+		return false
+	}
+	c.Ahead, c.WALEnd = true, walEnd
+	return true
+}
+
+func (s *state) noteApplied(all ...Continuation) error {
+	for _, c := range all {
+		if !slices.Contains(s.continued.Applied, c.ID) {
+			s.continued.Applied = append(s.continued.Applied, c.ID)
+		}
+	}
 	return s.local.SetContinuationCheckpoint(s.continued)
 }
 
@@ -160,14 +179,21 @@ func (s *state) recordContinuation(o opening, at tiers.Offset) (err error) {
 	return nil
 }
 
-// noteIfAhead records that the local log is beyond the WAL, if it is.
-func (s *state) noteIfAhead(o opening) error {
+// noteIfAhead records that a kept log is beyond the WAL, if it is. The same write applies the missed resumptions, which
+// would otherwise be needed again after a crash.
+func (s *state) noteIfAhead(o opening, keep bool) error {
 	end := s.wal.status.End
-	if o.deps.Continuations == nil || s.continued.Ahead || s.local.LogEnd() <= max(end, s.wal.start) {
+	beyond := keep && o.deps.Continuations != nil && s.local.LogEnd() > max(end, s.wal.start)
+	if beyond && s.continued.markAhead(end) {
+		return s.noteApplied(o.continuations.missed...)
+	}
+	if len(o.continuations.missed) == 0 {
 		return nil
 	}
-	s.continued.Ahead, s.continued.WALEnd = true, end
-	return s.local.SetContinuationCheckpoint(s.continued)
+	if err := s.noteApplied(o.continuations.missed...); err != nil { // a log on a full disk must open
+		s.log.Warn("failed to record that the local log has followed a rebuild", "err", err)
+	}
+	return nil
 }
 
 // compareWithWAL handles a log that was beyond the WAL, once that has moved. It keeps the records only if the WAL
@@ -182,6 +208,7 @@ func (s *state) compareWithWAL() error {
 	}
 	reused := status.Start < s.local.LogEnd()
 	if reused {
+		s.reportIfEvicted()
 		if err := s.setAsideFrom(s.continued.WALEnd); err != nil {
 			return err
 		}
@@ -211,6 +238,14 @@ func (s *state) watchWAL() {
 	}
 	if err := s.compareWithWAL(); err != nil {
 		_ = s.diskFailed("set records aside", err) // the View has the error
+	}
+}
+
+// reportIfEvicted precedes the reset of a log of another history, which leaves no copy to show it if it has no records.
+func (s *state) reportIfEvicted() {
+	if end := s.local.LogEnd(); s.local.LocalLogStart() == end {
+		s.log.Error("creating an evicted log again, because the cluster has lost its records in a rollback and "+
+			"assigns their offsets again", "end_offset", end)
 	}
 }
 

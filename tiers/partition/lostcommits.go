@@ -30,8 +30,8 @@ func (s *state) passLostCommits(o opening, keep bool) (at tiers.Offset, replaces
 	if keep {
 		at = max(at, s.local.LogEnd())
 	}
-	if own := max(at, end); own < o.continuation {
-		return o.continuation, true, s.passLongerLog(o, own, end)
+	if own := max(at, end); own < o.continuations.last {
+		return o.continuations.last, true, s.passLongerLog(o, own, end)
 	}
 	if at <= end {
 		return max(at, s.wal.start), false, nil
@@ -68,10 +68,10 @@ func (s *state) passLostCommits(o opening, keep bool) (at tiers.Offset, replaces
 func (s *state) passLongerLog(o opening, own, walEnd tiers.Offset) error {
 	lost := fmt.Errorf("offsets [%d,%d) are only on another replica's disk, which failed before it could continue the "+
 		"write-ahead log: start that node, or skip these offsets with `strandline topic reopen TOPIC --accept-loss`",
-		own, o.continuation)
+		own, o.continuations.last)
 	switch {
 	case !o.deps.AcceptLoss:
-		return &seal.LostSegmentError{WALStart: o.continuation, Err: lost}
+		return &seal.LostSegmentError{WALStart: o.continuations.last, Err: lost}
 	case o.deps.ReplicaEnd > own:
 		return &seal.LostSegmentError{WALStart: o.deps.ReplicaEnd, Err: lost}
 	}

@@ -17,6 +17,17 @@ type LostUpload struct {
 	Epoch tiers.LeaderEpoch // of the last record
 }
 
+// LostUploadError means that a leader cannot open only because its log ends before a LostUpload. It has then written
+// nothing, and a replica that has the upload's records can lead instead.
+type LostUploadError struct {
+	Upload LostUpload
+	Err    error
+}
+
+func (e *LostUploadError) Error() string { return e.Err.Error() }
+
+func (e *LostUploadError) Unwrap() error { return e.Err }
+
 // lostUploadEnd returns the offset that the log must reach because Deps.LostUpload has assigned it, or 0. The upload
 // is judged like one that still exists, so it does not count if a later leader has discarded it.
 func (s *state) lostUploadEnd(o opening) tiers.Offset {

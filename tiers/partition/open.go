@@ -86,6 +86,10 @@ func (s *state) checkAcknowledged(o opening) error {
 	if end >= acked {
 		return nil
 	}
+	if !o.deps.AcceptLoss && acked == s.lostUploadEnd(o) && !s.id.alone() {
+		const remedy = "start all replicas with their own disks and run `strandline topic reopen TOPIC`"
+		return &LostUploadError{o.deps.LostUpload, s.lostUnless(remedy, end, acked)}
+	}
 	if !o.deps.AcceptLoss {
 		return s.lost(end, acked)
 	}
@@ -99,11 +103,15 @@ func (s *state) checkAcknowledged(o opening) error {
 }
 
 func (s *state) lost(end, acked tiers.Offset) error {
+	return s.lostUnless("restore the disk from a backup", end, acked)
+}
+
+func (s *state) lostUnless(remedy string, end, acked tiers.Offset) error {
 	return tiers.E(tiers.StorageFailed, "open", s.place,
-		"acknowledged records are lost: the log ends at offset %d, but offsets below %d were acknowledged; restore the disk "+
-			"from a backup, or run `strandline topic reopen TOPIC --accept-loss` to continue at offset %d without "+
+		"acknowledged records are lost: the log ends at offset %d, but offsets below %d were acknowledged; %s, "+
+			"or run `strandline topic reopen TOPIC --accept-loss` to continue at offset %d without "+
 			"offsets [%d,%d); any later records are lost too, and their offsets are assigned again",
-		end, acked, acked, end, acked)
+		end, acked, remedy, acked, end, acked)
 }
 
 // short implements local.Options.Short. Durable records may have been acknowledged, by this process
@@ -131,7 +139,7 @@ type opening struct {
 
 	wasInSync bool // the previous owner of the open log was in sync with a leader
 
-	continuation tiers.Offset // the last one of a sealed partition, or 0
+	continuations continuations // of a sealed partition
 }
 
 // outside runs a call that waits for the bucket.
@@ -466,8 +474,9 @@ func (s *state) raiseStart() error {
 		return tiers.E(tiers.StorageFailed, "open", s.place, "offset %d cannot be read from the local disk or the bucket: %w", start, s.catalog.Invalid())
 	case missing:
 		s.log.Error("records at the start of the log are missing from both the local disk and the remote segment index; "+
-			"stop all nodes and run `strandline recover` to get back any that are still in the bucket, or "+
-			"`strandline topic trim` to skip the gap", "from_offset", start, "end_offset", end)
+			"run `strandline verify` to copy them from another replica, or else stop all nodes and run `strandline recover` "+
+			"to get back any that are still in the bucket, or `strandline topic trim` to skip the gap",
+			"from_offset", start, "end_offset", end)
 	}
 	return s.raiseTo(start)
 }

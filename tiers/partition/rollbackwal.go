@@ -266,9 +266,8 @@ func (r compareDone) apply(s *state) error {
 
 // setAside removes the records that are refuted or lack proof.
 func (r compareDone) setAside(s *state) error {
-	if end := s.local.LogEnd(); r.bucket.found == plan.OtherRecords && s.local.LocalLogStart() == end {
-		s.log.Error("creating an evicted log again, because the cluster has lost its records in a rollback and "+
-			"assigns their offsets again", "end_offset", end)
+	if r.bucket.found == plan.OtherRecords {
+		s.reportIfEvicted()
 	}
 	if r.certain || r.bucket.found == plan.OtherRecords || r.disks.found == plan.OtherRecords {
 		return s.setAsideFrom(s.id.Seal.Offset) // it is unknown where the two logs part

@@ -54,15 +54,15 @@ func (s *state) resumeSealed(o opening) (err error) {
 	if err := s.refetchLost(); err != nil {
 		return err
 	}
-	if o.continuation, err = s.applyContinuations(o); err != nil {
+	if o.continuations, err = s.applyContinuations(o); err != nil {
 		return err
 	}
 	if err := s.compareClassicPart(o); err != nil {
 		return err
 	}
 	keep, err := s.checkReplica(o)
-	if err == nil && keep {
-		err = s.noteIfAhead(o)
+	if err == nil {
+		err = s.noteIfAhead(o, keep)
 	}
 	switch {
 	case err != nil:

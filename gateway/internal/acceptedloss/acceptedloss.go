@@ -14,12 +14,15 @@ const Kind = "accepted-losses"
 
 const format = 1
 
-type document struct {
+// Document is the content of the document. Its lists have the oldest entry first.
+type Document struct {
 	Format int    `json:"format"`
 	Losses []Loss `json:"losses"`
 
 	Continuations []Continuation `json:"continuations,omitempty"`
-	Resumptions   []Continuation `json:"resumptions,omitempty"`
+	// Resumptions has the offsets at which partitions have resumed after a rebuild that knew of no longer log. They give
+	// up no record, but show which offsets a disk that was absent may share with another history.
+	Resumptions []Continuation `json:"resumptions,omitempty"`
 }
 
 // Loss is a range of offsets that was given up.
@@ -39,21 +42,16 @@ func (l Loss) Of(id tiers.PartitionID, gen tiers.HistoryGen) bool {
 	return l.Topic == id.Topic && l.Partition == id.Index && l.Gen == gen
 }
 
-// Decode returns the losses in the body of the document, which is empty if that does not exist.
-func Decode(body []byte) ([]Loss, error) {
-	d, err := decode(body)
-	return d.Losses, err
-}
-
-func decode(body []byte) (d document, _ error) {
+// Decode parses the body of the document, which is empty if that does not exist.
+func Decode(body []byte) (d Document, _ error) {
 	if len(body) == 0 {
-		return document{Format: format}, nil
+		return Document{Format: format}, nil
 	}
 	if err := json.Unmarshal(body, &d); err != nil {
-		return document{}, tiers.E(tiers.StorageFailed, "", "", "the document %q is corrupt: %w", Kind, err)
+		return Document{}, tiers.E(tiers.StorageFailed, "", "", "the document %q is corrupt: %w", Kind, err)
 	}
 	if d.Format != format {
-		return document{}, tiers.E(tiers.UnsupportedVersion, "", "", "the document %q has format %d: upgrade this node",
+		return Document{}, tiers.E(tiers.UnsupportedVersion, "", "", "the document %q has format %d: upgrade this node",
 			Kind, d.Format)
 	}
 	return d, nil
@@ -61,7 +59,7 @@ func decode(body []byte) (d document, _ error) {
 
 // Add returns body with more losses, and without those that have expired. expired may be nil.
 func Add(body []byte, added []Loss, expired func(Loss) bool) ([]byte, error) {
-	d, err := decode(body)
+	d, err := Decode(body)
 	if err != nil {
 		return nil, err
 	}

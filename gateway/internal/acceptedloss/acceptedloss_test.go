@@ -13,10 +13,10 @@ const storedLosses = `{"format":1,"losses":[{"topic":"01000000000000000000000000
 
 func TestLossesKeepTheirStoredForm(t *testing.T) {
 	want := []Loss{{Topic: tiers.TopicID{1}, Partition: 2, Gen: 3, From: 40, End: 50, Epoch: 6, Accepted: 7}}
-	if got, err := Decode([]byte(storedLosses)); err != nil || !slices.Equal(got, want) {
+	if got, err := Decode([]byte(storedLosses)); err != nil || !slices.Equal(got.Losses, want) {
 		t.Errorf("decoded %+v, %v", got, err)
 	}
-	if got, err := json.Marshal(document{Format: format, Losses: want}); err != nil || string(got) != storedLosses {
+	if got, err := json.Marshal(Document{Format: format, Losses: want}); err != nil || string(got) != storedLosses {
 		t.Errorf("encoded %s, %v", got, err)
 	}
 	for _, body := range []string{`{"format":2}`, `{}`, `{"format":1,"losses":[`} {
@@ -27,7 +27,7 @@ func TestLossesKeepTheirStoredForm(t *testing.T) {
 }
 
 func TestOldestResumptionsMakeRoom(t *testing.T) {
-	full, err := json.Marshal(document{Format: format, Resumptions: make([]Continuation, maxResumptions)})
+	full, err := json.Marshal(Document{Format: format, Resumptions: make([]Continuation, maxResumptions)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,8 +36,8 @@ func TestOldestResumptionsMakeRoom(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	kept, err := Resumptions(body)
-	if err != nil || len(kept) != maxResumptions || kept[len(kept)-1] != added {
+	d, err := Decode(body)
+	if kept := d.Resumptions; err != nil || len(kept) != maxResumptions || kept[len(kept)-1] != added {
 		t.Errorf("got %d entries, %v", len(kept), err)
 	}
 }

@@ -2,7 +2,8 @@ package acceptedloss
 
 import (
 	"encoding/json"
-	"slices"
+
+	"github.com/google/uuid"
 
 	"github.com/strandline-io/strandline/tiers"
 )
@@ -18,30 +19,39 @@ type Continuation struct {
 	Epoch     tiers.LeaderEpoch `json:"recorded_in"`
 }
 
-// Of reports whether c belongs to a history of a partition.
-func (c Continuation) Of(id tiers.PartitionID, gen tiers.HistoryGen) bool {
-	return c.Topic == id.Topic && c.Partition == id.Index && c.Gen == gen
+// History identifies a history of a partition.
+type History struct {
+	ID  tiers.PartitionID
+	Gen tiers.HistoryGen
 }
 
-// Continuations returns the continuations in the body of the document, oldest first.
-func Continuations(body []byte) ([]Continuation, error) {
-	d, err := decode(body)
-	return d.Continuations, err
+// History returns the one to which c belongs.
+func (c Continuation) History() History {
+	return History{tiers.PartitionID{Topic: c.Topic, Index: c.Partition}, c.Gen}
+}
+
+// ByHistory groups entries, and keeps their order.
+func ByHistory(all []Continuation) map[History][]Continuation {
+	groups := map[History][]Continuation{}
+	for _, c := range all {
+		groups[c.History()] = append(groups[c.History()], c)
+	}
+	return groups
+}
+
+// NewContinuation returns an entry with a new ID.
+func NewContinuation(
+	id tiers.PartitionID, gen tiers.HistoryGen, epoch tiers.LeaderEpoch, at tiers.Offset,
+) Continuation {
+	return Continuation{ID: uuid.NewString(), Topic: id.Topic, Partition: id.Index, Gen: gen, At: at, Epoch: epoch}
 }
 
 // maxResumptions keeps those of three rebuilds of the largest cluster, in a quarter of the document's limit.
 const maxResumptions = 30_000
 
-// Resumptions returns the offsets at which partitions have resumed after a rebuild in which no disk was beyond the WAL.
-// They give up no record, but show which offsets a disk that was absent may share with another history.
-func Resumptions(body []byte) ([]Continuation, error) {
-	d, err := decode(body)
-	return d.Resumptions, err
-}
-
 // Continue returns body with more continuations and resumptions.
 func Continue(body []byte, continuations, resumptions []Continuation) ([]byte, error) {
-	d, err := decode(body)
+	d, err := Decode(body)
 	if err != nil {
 		return nil, err
 	}
@@ -52,11 +62,18 @@ func Continue(body []byte, continuations, resumptions []Continuation) ([]byte, e
 
 // merge appends entries to a list. Of a partition's entries in one leader epoch, the highest stays.
 func merge(all, added []Continuation) []Continuation {
+	type key struct {
+		History
+		epoch tiers.LeaderEpoch
+	}
+	index := make(map[key]int, len(all))
+	for i, c := range all {
+		index[key{c.History(), c.Epoch}] = i
+	}
 	for _, c := range added {
-		id := tiers.PartitionID{Topic: c.Topic, Index: c.Partition}
-		i := slices.IndexFunc(all, func(o Continuation) bool { return o.Epoch == c.Epoch && o.Of(id, c.Gen) })
-		if i < 0 {
-			all = append(all, c)
+		k := key{c.History(), c.Epoch}
+		if i, found := index[k]; !found {
+			index[k], all = len(all), append(all, c)
 		} else if all[i].At < c.At {
 			all[i] = c
 		}

@@ -111,6 +111,18 @@ func (ends LogEnds) BestLineage(p control.Partition) tiers.Lineage {
 	return nil
 }
 
+// Reach reports whether one of some replicas of a classic partition would beat or equal, in the election of a recovery,
+// a log with the given last epoch and end.
+func (ends LogEnds) Reach(nodes []tiers.NodeID, epoch tiers.LeaderEpoch, end tiers.Offset) bool {
+	best, other := ends.best(rebuiltClassic(), nodes), plan.Candidate{Epoch: epoch, End: end}
+	return len(best) > 0 && ends[best[0]].candidate(rebuiltClassic()).Compare(other) >= 0
+}
+
+// rebuiltClassic returns a row for which logs compete as they do after a recovery.
+func rebuiltClassic() control.Partition {
+	return control.Partition{Placement: control.Placement{Rebuilt: true}}
+}
+
 // best returns the nodes that share the best log, in their order. It is empty if none has opened its log.
 func (ends LogEnds) best(p control.Partition, nodes nodeIDs) nodeIDs {
 	nodes = only(nodes, ends.opened)

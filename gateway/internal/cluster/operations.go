@@ -152,6 +152,19 @@ func HandOver(epoch tiers.LeaderEpoch, holders []tiers.NodeID) Rule {
 	}
 }
 
+// YieldToBest repeats the election of a recovery for a classic partition whose leader cannot open in the given epoch.
+func YieldToBest(epoch tiers.LeaderEpoch, ends LogEnds) Rule {
+	return func(s *State, p control.Partition) (control.Partition, error) {
+		id, ok := s.successor(ends.best(rebuiltClassic(), p.Replicas))
+		if !ok || p.Epoch != epoch || p.Seal.Switching() {
+			return p, tiers.E(tiers.TimedOut, "", "", "another replica has the records, but cannot lead yet: check "+
+				"`strandline status` and retry")
+		}
+		p.Leader, p.InSync, p.Placement.Eligible = id, nodeIDs{id}, nil
+		return p, nil
+	}
+}
+
 // Withdraw takes a replica that has lost records out of the in-sync or eligible replicas, unless it is
 // the last one. If the others are offline, the partition waits for them.
 func Withdraw(id tiers.NodeID) Rule {

@@ -34,6 +34,8 @@ type Tail struct {
 	Gen   tiers.HistoryGen  `json:"gen"`
 	End   tiers.Offset      `json:"end"`
 	Epoch tiers.LeaderEpoch `json:"epoch"` // of its last record
+	// InSync has the replicas whose disks had every committed record, if the database has survived to show them.
+	InSync []tiers.NodeID `json:"in_sync,omitempty"`
 }
 
 // Partition returns the partition of t.

@@ -286,17 +286,13 @@ func (r *Refill) removals(id tiers.PartitionID, p control.Partition) (out remova
 			body = d.Body
 		}
 	}
-	losses, err := acceptedloss.Decode(body)
-	if err != nil {
-		return out, err
-	}
-	all, err := acceptedloss.Continuations(body)
+	recorded, err := acceptedloss.Decode(body)
 	if err != nil {
 		return out, err
 	}
 	out.givenUp = slices.Concat(p.Seal.Lost, r.gapRows[history{id, p.Gen}])
-	out.losses = slices.DeleteFunc(losses, func(l acceptedloss.Loss) bool { return !l.Of(id, p.Gen) })
-	out.continuations = slices.DeleteFunc(all, func(c acceptedloss.Continuation) bool { return !c.Of(id, p.Gen) })
+	out.losses = slices.DeleteFunc(recorded.Losses, func(l acceptedloss.Loss) bool { return !l.Of(id, p.Gen) })
+	out.continuations = acceptedloss.ByHistory(recorded.Continuations)[acceptedloss.History{ID: id, Gen: p.Gen}]
 	promoted, err := promotion.Of(r.newest)
 	for _, tail := range promoted.Tails { // a lost upload still shows that earlier leaders' records there are gone
 		if tail.Partition() == id && tail.Gen == p.Gen {
