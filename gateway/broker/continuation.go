@@ -9,6 +9,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/acceptedloss"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/wal"
@@ -57,11 +58,12 @@ func (b *Broker) recordContinuations(
 			continue
 		}
 		inWAL := max(p.LogStart, b.wal.Writer(wal.Partition{ID: id, Gen: p.Gen, Seal: p.Seal}).Status().End)
-		if onDisk, all := ends[id].LongestOnDisk(p); onDisk > inWAL || !all {
+		resealable := p.Seal.Phase == seal.Phase1 && inWAL == p.Seal.Offset // a continuation would forbid a lower seal
+		if onDisk, all := ends[id].LongestOnDisk(p); onDisk > inWAL || !all && !resealable {
 			added = append(added, acceptedloss.NewContinuation(id, p.Gen, p.Epoch, max(onDisk, inWAL)))
 			givesUp = givesUp || !all
 		} else {
-			resumed = append(resumed, acceptedloss.NewContinuation(id, p.Gen, p.Epoch, max(inWAL, p.Seal.Offset)))
+			resumed = append(resumed, acceptedloss.NewContinuation(id, p.Gen, p.Epoch, inWAL))
 		}
 	}
 	if len(added)+len(resumed) == 0 {

@@ -55,7 +55,7 @@ func (r *run) acceptWALLoss(t *control.Topic, p *control.Partition, gaps []seal.
 		return
 	}
 	if r.opts.InPlace {
-		if len(p.Replicas) > 0 && !p.Seal.Switching() && !p.Placement.Leaderless() {
+		if len(p.Replicas) > 0 && !p.Placement.Leaderless() {
 			p.Placement.Rebuilt = true
 			r.keepOldReplicas(t, p)
 		}
@@ -69,10 +69,9 @@ func (r *run) acceptWALLoss(t *control.Topic, p *control.Partition, gaps []seal.
 }
 
 // noteResumption notes where an object-first partition of a cluster resumes, for the replicas whose disks return later.
-// A partition that awaits its replicas may continue after one of them, so its election records that instead. During a
-// recovery, so may the leader of any other partition.
+// A partition that awaits its replicas may continue after one of them, so its election records that instead.
 func (r *run) noteResumption(id tiers.PartitionID, p *control.Partition, end tiers.Offset) {
-	if r.opts.KeepReplicas && p.Seal.Sealed() && !p.Placement.Rebuilt && !r.opts.Recovering {
+	if r.opts.KeepReplicas && p.Seal.Sealed() && !p.Placement.Rebuilt {
 		r.resumptions = append(r.resumptions, acceptedloss.NewContinuation(id, p.Gen, p.Epoch, end))
 	}
 }

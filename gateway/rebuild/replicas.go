@@ -9,6 +9,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/gateway/internal/promotion"
 	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
+	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -25,7 +26,7 @@ func (r *run) assignReplicas(p *control.Partition) {
 		p.Leader, p.Replicas, p.InSync, p.Placement = r.opts.Node, nil, nil, control.Placement{}
 	case !r.opts.InPlace: // the other replicas learn from the leader where the log resumes
 		p.Leader, p.InSync, p.Placement.DiskLost, p.Placement.Rebuilt = p.Replicas[0], p.Replicas[:1:1], false, false
-	case r.opts.Recovering && !p.Seal.Switching(): // any disk may be ahead of the bucket
+	case r.opts.Recovering && p.Seal.Phase != seal.Pending: // any disk may be ahead of the bucket
 		if p.Placement.DiskLost {
 			r.lostDisks++
 		}

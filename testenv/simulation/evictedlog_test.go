@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/strandline-io/strandline/gateway"
-	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
@@ -343,48 +342,6 @@ func TestLogBeyondTheWALNoticesASecondRollback(t *testing.T) {
 			})
 		})
 	}
-}
-
-// The backup is from phase 1, so the leader continues after its own disk without an election. That assigns no offset.
-func TestEvictedLogOutlastsTheRecoveryOfAShorterLeader(t *testing.T) {
-	cluster.play(t, func(w *world) {
-		w.start()
-		p := w.createOn("classic", nil, w.machines...)
-		f, leader, others := &fork{world: w, classic: p}, w.machines[0], w.machines[1:]
-		w.produce(p, "first")
-		w.uploadAll(p, 1)
-		live := w.bucket
-		beginSwitch(f)
-		backup := w.round()
-		live.Clear()
-		w.bucket = live
-		w.awaitEqual("the phase", func() any { return p.row().Seal.Phase }, seal.Phase2)
-		w.produce(p, "second")
-		w.awaitCopies("second", w.machines...)
-		w.uploadAll(p, 2)
-		w.stopNodes(leader)
-		w.must(others[0].configure(p, settings{"local.retention.bytes": "0"}))
-		w.sleep(10 * time.Minute) // for the retention
-		w.equal(w.leading("classic").View().LocalLogStart, 2)
-		w.must(others[0].configure(p, settings{"local.retention.bytes": "-2"}))
-		w.sleep(lease)
-		w.produce(p, "last")
-		w.awaitCopies("last", others...)
-		w.sleep(lease)
-		w.crashNodes(others...)
-		w.sleep(lease)
-		w.dropDatabase()
-		w.bucket = memory.New()
-		w.applyRecover(recoverOn(leader, backup))
-		w.startNodes(leader)
-		w.equal(w.leading("classic").View().LogEnd, 2)
-		w.startNodes(others...)
-		w.sleep(time.Minute)
-		w.stopNodes(w.machines...)
-		w.applyRecover(recoverOn(others[0], nil))
-		w.startNodes(w.machines...)
-		w.wantValues(p, "first", "second", "last")
-	})
 }
 
 // meetMissedRollback restores all stores without a rebuild, which would record where the histories part. The first node

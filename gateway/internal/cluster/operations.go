@@ -156,7 +156,7 @@ func HandOver(epoch tiers.LeaderEpoch, holders []tiers.NodeID) Rule {
 func YieldToBest(epoch tiers.LeaderEpoch, ends LogEnds) Rule {
 	return func(s *State, p control.Partition) (control.Partition, error) {
 		id, ok := s.successor(ends.best(rebuiltClassic(), p.Replicas))
-		if !ok || p.Epoch != epoch || p.Seal.Switching() {
+		if !ok || p.Epoch != epoch {
 			return p, tiers.E(tiers.TimedOut, "", "", "another replica has the records, but cannot lead yet: check "+
 				"`strandline status` and retry")
 		}

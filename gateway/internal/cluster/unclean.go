@@ -31,7 +31,7 @@ func (s *State) mayElectUnclean(p control.Partition) error {
 			"repeat the election after cluster.lease", silent[0])
 	case !p.Placement.Leaderless() && slices.ContainsFunc(p.InSync, running):
 		return tiers.E(tiers.Conflict, "", "", "an in-sync replica is online, so no unclean election is needed")
-	case p.Seal.Switching():
+	case p.Seal.Switching() && !p.Placement.Rebuilt: // a rebuilt one knows of no in-sync replica to wait for
 		return tiers.E(tiers.InvalidRequest, "", "", "unclean elections are not allowed during a switch to "+
 			"object-first storage: see `strandline topic switch --status`")
 	case !online:

@@ -1,0 +1,255 @@
+package simulation
+
+// A backup can be from the middle of a switch, while the disks have gone on in phase 2. The recovery must then keep
+// the records of every disk, as it does for any other partition (N14).
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/seal"
+	"github.com/strandline-io/strandline/tiers/fsys/mem"
+	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/remote/memory"
+)
+
+func (w *world) awaitPhase2(p *partition) {
+	w.awaitEqual("the phase", func() any { return p.row().Seal.Phase }, seal.Phase2)
+}
+
+// backUpPhase1 switches the classic partition, and makes f.older a backup from phase 1, which has only the records that
+// were uploaded before.
+func (f *fork) backUpPhase1() {
+	f.awaitInSync(f.classic, f.machines...)
+	f.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: remote.TopicsPrefix, Sticky: true})
+	live := f.bucket
+	beginSwitch(f)
+	f.older = f.round()
+	live.Clear()
+	f.bucket = live
+	f.awaitPhase2(f.classic)
+}
+
+// recoverPhase1 loses all but the disks after a switch. The backup has "first", and its leader has "tail", which ends
+// the classic records, and "second". The other disks have "last" too, and only that if evicts is set. No node runs.
+func (w *world) recoverPhase1(evicts bool) *partition {
+	w.start()
+	p := w.createOn("classic", nil, w.machines...)
+	f, leader, others := &fork{world: w, classic: p}, w.machines[0], w.machines[1:]
+	w.produce(p, "first")
+	w.uploadAll(p, 1)
+	w.produce(p, "tail")
+	f.backUpPhase1()
+	w.produce(p, "second")
+	w.awaitCopies("second", w.machines...)
+	w.uploadAll(p, 3)
+	w.stopNodes(leader)
+	if evicts {
+		w.must(others[0].configure(p, settings{"local.retention.bytes": "0"}))
+		w.sleep(10 * time.Minute) // for the retention
+		w.equal(w.leading("classic").View().LocalLogStart, 3)
+		w.must(others[0].configure(p, settings{"local.retention.bytes": "-2"}))
+	}
+	w.sleep(lease)
+	w.produce(p, "last")
+	w.awaitCopies("last", others...)
+	w.sleep(lease)
+	w.crashNodes(others...)
+	w.sleep(lease)
+	w.dropDatabase()
+	w.bucket = memory.New()
+	w.applyRecover(recoverOn(leader, f.older))
+	w.own.setLost(false)
+	return p
+}
+
+func TestLongestLogContinuesABackupFromPhase1(t *testing.T) {
+	for _, evicts := range []bool{false, true} {
+		for _, order := range [][]int{{0, 1, 2}, {2, 1, 0}} {
+			t.Run(fmt.Sprint("evicts=", evicts, ",order=", order), func(t *testing.T) {
+				cluster.play(t, func(w *world) {
+					p := w.recoverPhase1(evicts)
+					for _, i := range order {
+						w.startNodes(w.machines[i])
+						w.sleep(time.Minute)
+					}
+					w.awaitPhase2(p)
+					w.produce(p, "next")
+					w.wantValues(p, "first", "tail", "second", "last", "next")
+					w.awaitInSync(p, w.machines...)
+					for _, m := range w.machines {
+						w.require(!m.shows("logs-set-aside"), "%s has set its log aside", m.name)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestBackupFromPhase1ContinuesWithoutANode(t *testing.T) {
+	for lost := range nodes {
+		t.Run(fmt.Sprint("lost=", lost), func(t *testing.T) {
+			cluster.play(t, func(w *world) {
+				p := w.recoverPhase1(false)
+				a, b := w.machines[(lost+1)%nodes], w.machines[(lost+2)%nodes]
+				w.startNodes(a, b)
+				w.sleep(time.Minute)
+				w.must(containing(checked(a.conditions())(w), "topic elect classic/0 --unclean"))
+				w.must(a.electIn("classic"))
+				w.awaitPhase2(p)
+				w.wantValues(p, "first", "tail", "second", "last")
+			})
+		})
+	}
+}
+
+func TestBackupFromPhase1ContinuesWithEmptyDisks(t *testing.T) {
+	for kept, want := range map[int][]string{0: {"first", "tail", "second"}, 2: {"first", "tail", "second", "last"}} {
+		t.Run(fmt.Sprint("kept=", kept), func(t *testing.T) {
+			cluster.play(t, func(w *world) {
+				p := w.recoverPhase1(false)
+				w.wipeNodes(w.machines[(kept+1)%nodes], w.machines[(kept+2)%nodes])
+				w.startNodes(w.machines...)
+				w.awaitPhase2(p)
+				w.wantValues(p, want...)
+			})
+		})
+	}
+}
+
+func TestBackupFromPhase1ContinuesWithoutAnyDisk(t *testing.T) {
+	for name, accept := range map[string]func(*world){
+		"reopen": func(w *world) { w.must(w.reopenClassic(true)) },
+		"force":  func(w *world) { checked(w.machines[1].broker().ForcePhase2(w.ctx, "classic", 0, true))(w) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			cluster.play(t, func(w *world) {
+				p := w.recoverPhase1(false)
+				w.wipeNodes(w.machines...)
+				w.startNodes(w.machines...)
+				w.sleep(time.Minute)
+				w.rejected(w.reopenClassic(false), "are not in the bucket or on this disk")
+				accept(w)
+				w.awaitPhase2(p)
+				w.produce(p, "next")
+				w.equal(fmt.Sprint(slices.Sorted(maps.Keys(w.keys("classic")))), "[0 2]")
+			})
+		})
+	}
+}
+
+// electEmptyDisks gives up the first node, which alone has records.
+func (w *world) electEmptyDisks() {
+	others := w.machines[1:]
+	w.wipeNodes(others...)
+	w.startNodes(others...)
+	w.sleep(time.Minute)
+	w.rejected(others[0].electIn("classic"), "are not in the bucket or on this disk")
+}
+
+func TestUncleanElectionInPhase1GivesUpNoClassicRecord(t *testing.T) {
+	cluster.play(t, func(w *world) {
+		p := w.recoverPhase1(false)
+		w.electEmptyDisks()
+		w.startNodes(w.machines[0])
+		w.awaitPhase2(p)
+		w.wantValues(p, "first", "tail", "second")
+	})
+}
+
+func TestResealFollowsAnUncleanElectionInPhase1(t *testing.T) {
+	cluster.play(t, func(w *world) {
+		p := w.recoverPhase1(false)
+		w.electEmptyDisks()
+		checked(w.machines[1].broker().Reseal(w.ctx, "classic", 0, 1, true))(w)
+		w.produce(p, "next")
+		w.wantValues(p, "first", "next")
+		w.startNodes(w.machines[0])
+		w.wantRecordsOn(w.machines[0], p, atOffsets(0, "first", "next"))
+		w.require(w.machines[0].stores("second"), "the object-first record is deleted")
+	})
+}
+
+// The backup names the first node as in sync, but its disk is a copy from before it discarded a record.
+func TestOutdatedDiskDoesNotDelayABackupFromPhase1(t *testing.T) {
+	cluster.play(t, func(w *world) {
+		w.start()
+		p := w.createOn("classic", settings{"min.insync.replicas": "1"}, w.machines...)
+		f := &fork{world: w, classic: p}
+		a, b, c := w.machines[0], w.machines[1], w.machines[2]
+		w.produce(p, "first")
+		w.uploadAll(p, 1)
+		w.awaitCopies("first", w.machines...)
+		w.stopNodes(b, c)
+		w.sleep(lease)
+		w.produce(p, "discarded")
+		outdated := a.currentDisk().KillCopy()
+		w.failOver(p, b, a)
+		w.startNodes(c, a)
+		w.produce(p, "tail")
+		f.backUpPhase1()
+		w.produce(p, "second")
+		w.awaitCopies("second", w.machines...)
+		w.sleep(lease)
+		w.crashNodes(w.machines...)
+		a.crash(func(*mem.FS) *mem.FS { return outdated })
+		w.sleep(lease)
+		w.dropDatabase()
+		w.bucket = memory.New()
+		w.applyRecover(recoverOn(b, f.older))
+		w.own.setLost(false)
+		w.startNodes(w.machines...)
+		w.wantValues(p, "first", "tail", "second")
+		w.wantSetAside(a, "discarded")
+	})
+}
+
+// The other history has an earlier timestamp, so only the record of the recovery shows it.
+func TestEvictedLogDoesNotContinueAHistoryFromPhase1(t *testing.T) {
+	for name, promote := range promotions {
+		t.Run(name, func(t *testing.T) {
+			cluster.play(t, func(w *world) {
+				f := w.meetHistoryPromotedBy(promote, func(f *fork) {
+					f.backUpPhase1()
+					w.produce(f.classic, "evicted")
+					w.uploadAll(f.classic, 2)
+					w.evictUploaded("classic")
+					w.produce(f.classic, "last")
+					w.sleep(lease) // for the replicas
+				}, func(f *fork) {
+					w.awaitPhase2(f.classic)
+					w.produceDated(f.classic, "other", -time.Hour)
+				})
+				f.recoverAndStart(nil)
+				w.wantValues(f.classic, "first", "other")
+				w.equal(w.leading("classic").View().LogEnd, 2)
+				m := w.machines[0]
+				w.await("the copy", func() bool { return m.shows("logs-set-aside") && m.stores("last") })
+			})
+		})
+	}
+}
+
+// The leader cannot open, so the switch stays pending.
+func TestReopenElectsAReturnedVolumeDuringASwitch(t *testing.T) {
+	for _, acceptLoss := range []bool{false, true} {
+		t.Run(fmt.Sprint("acceptLoss=", acceptLoss), func(t *testing.T) {
+			cluster.play(t, func(w *world) {
+				p, backup := w.uploadBeyondABackup()
+				w.crashNodes(w.machines[2])
+				w.produceTo(w.machines[0], "classic", 1)
+				w.must(w.machines[0].broker().Switch(w.ctx, "classic", broker.SwitchOptions{}))
+				w.crashNodes(w.machines[:2]...)
+				w.equal(p.row().Seal.Phase, seal.Pending)
+				w.recoverUnmounted(backup)(w.machines[2])
+				w.must(w.reopenClassic(acceptLoss))
+				w.awaitPhase2(p)
+				w.wantValues(p, "first", "uploaded")
+			})
+		})
+	}
+}
