@@ -134,9 +134,12 @@ func (s Shared) leaderSteps(state *cluster.State, t control.Topic, p control.Par
 			elect("or elect a replica now, which leaves any group beyond the end of the log"),
 		}
 	case !p.Placement.Rebuilt:
+		lastResort := elect("if they are lost, elect a replica that may lack acknowledged records")
+		if p.Seal.Switching() {
+			lastResort = endSwitch(t, p)
+		}
 		return []client.Step{
-			runOn("start the nodes that have its replicas, which this lists", "topic describe", t.Name),
-			elect("if they are lost, elect a replica that may lack acknowledged records"),
+			runOn("start the nodes that have its replicas, which this lists", "topic describe", t.Name), lastResort,
 		}
 	case len(awaited) == 0:
 		return []client.Step{recheck("wait until its replicas have compared their logs after the recovery")}
@@ -148,6 +151,15 @@ func (s Shared) leaderSteps(state *cluster.State, t control.Topic, p control.Par
 			elect("only if such a node cannot be replaced, give up the records that it alone may have"),
 		}
 	}
+}
+
+// endSwitch takes the place of an unclean election, which a switch forbids.
+func endSwitch(t control.Topic, p control.Partition) client.Step {
+	if !p.Seal.Sealed() {
+		return runOn("if they are lost, abort its switch, and check again", "topic switch", t.Name, "--abort")
+	}
+	return lossy(runOn("if they are lost, force its switch on the replica with the longest log", "topic switch", t.Name,
+		"--force-phase2", "--partition", fmt.Sprint(p.Index), "--accept-loss"))
 }
 
 // judgeNodes reports what the nodes have published with their leases. That is available even from a node that
