@@ -119,6 +119,11 @@ func drawLossPlot(seed uint64) plot {
 		draw(ordinary, d.below(2))
 		draw(disaster, 1)
 	}
+	if p.kind == lossKinds[0] && d.oneIn(4) {
+		draw(switches, 1)
+		last := len(p.steps) - 1
+		p.steps = slices.Insert(p.steps[:last:last], int(d.below(int64(last))), p.steps[last])
+	}
 	return p
 }
 
@@ -353,6 +358,8 @@ func TestStoryRegressions(t *testing.T) {
 			"abandon-leader evict roll-back-bucket"},
 		{"backup with a shorter upload", "cluster loss: produce save upload backup reassign fail-over-uploaded " +
 			"abandon-leader evict roll-back-bucket"},
+		{"bucket lost after a backup from phase 1", "cluster loss: switch-copied evict stop-follower lose-bucket"},
+		{"leader gone for good in phase 1", "cluster loss: switch-copied abandon-leader promote"},
 		{"last in-sync node gone for good", "cluster loss: stop-followers abandon-leader"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -168,8 +168,8 @@ func (s *lossStory) settleWith(joined bool) {
 		}
 		for _, p := range s.logs {
 			row, inSync := p.row(), s.inSync(p)
-			// After a recovery, an object-first partition also waits for all replicas (docs/reference/recovery.md).
-			awaited := row.Placement.Rebuilt && s.abandoned != nil
+			// An object-first partition also waits in phase 1, and after a recovery (docs/reference/recovery.md).
+			awaited := row.Seal.Switching() || row.Placement.Rebuilt && s.abandoned != nil
 			if len(inSync) == 0 && (!p.objectFirst || awaited) || p.objectFirst && s.unreadable {
 				continue
 			}

@@ -40,7 +40,8 @@ func (s *lossStory) recover() {
 	s.startAsAdvised(s.down()...)
 	if m := s.abandoned; m != nil {
 		// Its replacement, with the same ID and an empty disk, arrives only after service has resumed.
-		s.settleWith(s.bucket == s.checkedBucket) // a follower cannot pass a gap in the bucket, which awaits all replicas
+		// A follower cannot pass a gap in the bucket, which awaits all replicas, or one before a seal.
+		s.settleWith(s.bucket == s.checkedBucket && s.countSwitching() == 0)
 		s.followStatus(func(c admin.Condition) bool { return c.Code == "partition-leaderless" })
 		s.abandoned = nil
 		s.startAsAdvised(m)
@@ -76,6 +77,7 @@ func (s *lossStory) startAsAdvised(machines ...*machine) {
 	for attempt := 0; ; attempt++ {
 		advised := s.tryStart(machines)
 		if len(advised) == 0 {
+			s.noteSwitches()
 			return
 		}
 		if attempt == 2 {
@@ -342,6 +344,8 @@ func (s *lossStory) runCommand(command string) (errs error) {
 			err = s.consent(p, func() error { return s.api().Reopen(s.ctx, p.topic.name, p.index, true) })
 		case is("topic", "elect"):
 			err = s.electUncleanly(p)
+		case is("topic", "switch") && slices.Contains(words, "--force-phase2"):
+			err = s.forceSwitch(p, words[slices.Index(words, "--partition")+1])
 		case is("topic", "reopen"):
 			err = s.api().Reopen(s.ctx, p.topic.name, p.index, false)
 		default:

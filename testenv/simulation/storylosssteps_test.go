@@ -35,6 +35,7 @@ const (
 	ordinary lossFamily = iota // clients and administration
 	lasting                    // faults that outlast their step
 	disaster                   // the loss of a store, and the recovery
+	switches                   // the switch of the first topic, of which a story has at most one
 )
 
 // lossOperations has all operations.
@@ -86,6 +87,10 @@ var lossOperations = []lossOperation{
 	{"lose-bucket", disaster, 3, "", anyTime((*lossStory).loseBucket)},
 	{"promote", disaster, 1, "", anyTime((*lossStory).promote)},
 	{"promote-in-place", disaster, 1, "", (*lossStory).promoteInPlace},
+
+	{"switch", switches, 1, "", switching((*lossStory).finishSwitch)},
+	{"switch-copied", switches, 2, "", switching((*lossStory).save, (*lossStory).takeRound, (*lossStory).finishSwitch)},
+	{"switch-stuck", switches, 1, "", switching()},
 }
 
 func anyTime(run func(*lossStory)) func(*lossStory) bool {
@@ -177,6 +182,7 @@ func (s *lossStory) addPartition() bool {
 // reassign moves each partition to the two nodes that do not lead it.
 func (s *lossStory) reassign() {
 	s.recover()
+	s.await("the end of the switch", func() bool { return s.countSwitching() == 0 })
 	for _, p := range s.logs {
 		leader := s.leaderOf(p.partition)
 		part := kmsg.AlterPartitionAssignmentsRequestTopicPartition{
@@ -243,7 +249,7 @@ func (s *lossStory) provideCopies() {
 type round struct{ layout, partitions int }
 
 func (s *lossStory) takeRound() {
-	s.backUp()
+	s.backUpWith(s.countSwitching()) // their last classic records may not be uploaded
 	s.backup = &round{s.layout, len(s.logs)}
 }
 

@@ -175,11 +175,15 @@ func (s *story) abortAsOperator() {
 }
 
 // backUp runs one round, always into the same target.
-func (s *story) backUp() {
+func (s *story) backUp() { s.backUpWith(0) }
+
+// backUpWith permits a number of faults.
+func (s *story) backUpWith(faults int) {
 	c := backup.NewCopier(distant{s.bucket, s.dice}, s.target, backup.Options{})
 	defer c.Close()
 	round, err := c.Round(s.ctx)
-	s.require(err == nil && len(round.Lost)+len(round.Faults) == 0, "the backup reports %+v: %v", round, err)
+	s.require(err == nil && len(round.Lost) == 0 && len(round.Faults) <= faults,
+		"the backup reports %+v: %v", round, err)
 }
 
 // leader returns the leader of the story's topic, or the first node if there is none.

@@ -1,7 +1,7 @@
 package simulation
 
-// A backup can be from the middle of a switch, while the disks have gone on in phase 2. The recovery must then keep
-// the records of every disk, as it does for any other partition (N14).
+// A recovery can find a partition in the middle of a switch, even if the disks have gone on in phase 2. It must then
+// keep the records of every disk, as it does for any other partition, and its advice must work (N14).
 
 import (
 	"fmt"
@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	admin "github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
@@ -174,6 +175,34 @@ func TestResealFollowsAnUncleanElectionInPhase1(t *testing.T) {
 	})
 }
 
+// Only a follower has the record whose WAL object is lost, and it starts last.
+func TestAcceptedGapInPhase1AwaitsEveryReplica(t *testing.T) {
+	directedAfter(t, func(w *world) { w.tune = noUploadOnStop }, func(w *world, a, b, c *machine) {
+		p := w.createOn("classic", nil, a, b, c)
+		w.produce(p, "first")
+		w.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: remote.TopicsPrefix, Sticky: true})
+		w.awaitInSync(p, a, b, c)
+		w.must(a.broker().Switch(w.ctx, "classic", broker.SwitchOptions{}))
+		w.sleep(lease)
+		w.must(a.broker().Snapshot(w.ctx))
+		outdated := a.currentDisk().KillCopy()
+		w.produce(p, "second")
+		lost := w.bucket.Keys(remote.WALPrefix + "data/")
+		w.produce(p, "last")
+		w.awaitCopies("last", b, c)
+		w.sleep(lease)
+		w.crashNodes(a, b, c)
+		a.crash(func(*mem.FS) *mem.FS { return outdated })
+		w.bucket.Clear()
+		w.must(w.bucket.Delete(w.ctx, lost...))
+		w.acceptInPlace()
+		w.startNodes(a)
+		w.sleep(2 * lease)
+		w.startNodes(b, c)
+		w.wantValues(p, "first", "second", "last")
+	})
+}
+
 // The backup names the first node as in sync, but its disk is a copy from before it discarded a record.
 func TestOutdatedDiskDoesNotDelayABackupFromPhase1(t *testing.T) {
 	cluster.play(t, func(w *world) {
@@ -234,17 +263,50 @@ func TestEvictedLogDoesNotContinueAHistoryFromPhase1(t *testing.T) {
 	}
 }
 
+// holdSwitchPending is uploadBeyondABackup, followed by a switch that waits for the last node. All nodes then crash.
+func (w *world) holdSwitchPending() (*partition, *memory.Bucket) {
+	p, backup := w.uploadBeyondABackup()
+	w.crashNodes(w.machines[2])
+	w.must(w.produceTo(w.machines[0], "classic", 1)) // the seal waits until every in-sync replica has this
+	w.must(w.machines[0].broker().Switch(w.ctx, "classic", broker.SwitchOptions{}))
+	w.crashNodes(w.machines[:2]...)
+	w.equal(p.row().Seal.Phase, seal.Pending)
+	return p, backup
+}
+
+func TestLeaderlessPendingSwitchFollowsTheAdvice(t *testing.T) {
+	for _, recovered := range []bool{false, true} {
+		t.Run(fmt.Sprint("recovered=", recovered), func(t *testing.T) {
+			cluster.play(t, func(w *world) {
+				p, backup := w.holdSwitchPending()
+				m := w.machines[2]
+				if recovered {
+					w.sleep(lease)
+					w.bucket = memory.New()
+					w.applyRecover(recoverOn(m, backup))
+				} else {
+					w.wipeNodes(m) // it is then out of sync
+				}
+				w.startNodes(m)
+				w.sleep(time.Minute)
+				if !recovered {
+					w.must(containing(checked(m.conditions())(w), "topic switch classic --abort"))
+					checked(m.admin().Switch(w.ctx, "classic", admin.Switch{Action: admin.SwitchAbort}))(w)
+				}
+				w.must(containing(checked(m.conditions())(w), "topic elect classic/0 --unclean"))
+				w.must(m.electIn("classic"))
+				w.wantValues(p, "first", "uploaded")
+			})
+		})
+	}
+}
+
 // The leader cannot open, so the switch stays pending.
 func TestReopenElectsAReturnedVolumeDuringASwitch(t *testing.T) {
 	for _, acceptLoss := range []bool{false, true} {
 		t.Run(fmt.Sprint("acceptLoss=", acceptLoss), func(t *testing.T) {
 			cluster.play(t, func(w *world) {
-				p, backup := w.uploadBeyondABackup()
-				w.crashNodes(w.machines[2])
-				w.produceTo(w.machines[0], "classic", 1)
-				w.must(w.machines[0].broker().Switch(w.ctx, "classic", broker.SwitchOptions{}))
-				w.crashNodes(w.machines[:2]...)
-				w.equal(p.row().Seal.Phase, seal.Pending)
+				p, backup := w.holdSwitchPending()
 				w.recoverUnmounted(backup)(w.machines[2])
 				w.must(w.reopenClassic(acceptLoss))
 				w.awaitPhase2(p)
