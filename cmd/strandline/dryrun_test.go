@@ -201,6 +201,8 @@ func TestDryRunsOfSwitchOverridesNameTheOffsetsAtStake(t *testing.T) {
 	if got := phases(); got != stuck {
 		t.Errorf("after the dry runs, the partitions are in %q", got)
 	}
+	s.must("topic", "config", "orders", "--set", "strandline.legal.hold=false")
+	s.expect(0, "topic switch orders --force-phase2 --partition 0 --accept-loss", "[2,4), except for the records that")
 
 	s, _ = removable(t, removal{line: "transaction"})
 	before := s.state()

@@ -220,6 +220,14 @@ func (f *switchFlags) print(out io.Writer, t topicSwitch, heading bool) error {
 		human.Fprintf(out, "%s:\n", topic)
 	}
 	err := printSwitch(out, st)
+	for _, r := range st.Discarded {
+		if f.force {
+			human.Fprintf(out, "gave up offsets [%d,%d), except for the records that a replica has: keep the disks "+
+				"until those are uploaded\n", r.Start, r.End)
+		} else {
+			human.Fprintf(out, "permanently discarded offsets [%d,%d)\n", r.Start, r.End)
+		}
+	}
 	switch {
 	case st.Done:
 		human.Fprintf(out, "topic %s %s object-first storage\n", topic, uses)
@@ -366,9 +374,6 @@ func printSwitch(w io.Writer, st client.SwitchStatus) error {
 		if p.Remedy != "" {
 			fmt.Fprint(w, stuckText(p))
 		}
-	}
-	for _, r := range st.Discarded {
-		human.Fprintf(w, "permanently discarded offsets [%d,%d)\n", r.Start, r.End)
 	}
 	return err
 }

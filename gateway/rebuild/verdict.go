@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/seal"
 )
 
 // verdict is the conclusion of a rebuild. Whole, the report's last line and the suspension of deletions
@@ -118,7 +119,11 @@ func (r *Report) Faults() []string {
 	out := append([]string{}, judge(r).doubts...)
 	for _, p := range r.Partitions {
 		for _, g := range p.Gaps {
-			out = append(out, fmt.Sprintf("%s/%d has no object for offsets [%d,%d)", p.Topic, p.Index, g.Start, g.End))
+			fault := fmt.Sprintf("%s/%d has no object for offsets [%d,%d)", p.Topic, p.Index, g.Start, g.End)
+			if p.Seal != nil && p.Seal.Phase == seal.Phase1.String() && g.End == p.Seal.Offset {
+				fault += ", which its switch has yet to upload: see `strandline topic switch " + p.Topic + " --status`"
+			}
+			out = append(out, fault)
 		}
 		for _, q := range p.Problems {
 			if q.Loss {

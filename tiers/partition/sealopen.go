@@ -81,10 +81,10 @@ func (s *state) checkReplica(o opening) (keep bool, err error) {
 	// Upload progress is derived from the authoritative lineage, so there is none to check.
 	r := seal.Replica{Lineage: s.local.Lineage(), LogStart: max(s.local.LogStart(), s.wal.start), LogEnd: s.local.LogEnd()}
 	problem, at := s.id.Seal.Check(r), s.id.Seal.Divergence(r)
-	inSync := s.id.inSync() && !o.deps.Unelected // a recovery does not know which disks the row refers to
-	if problem != nil && s.id.Seal.Phase == seal.Phase1 && at < s.id.Seal.Offset && inSync {
+	if problem != nil && s.id.Seal.Phase == seal.Phase1 && at < s.id.Seal.Offset && s.id.inSync() {
 		return false, fmt.Errorf("the local log does not match the leader epochs recorded at the switch to object-first "+
-			"storage (%w): restore the disk, or run `strandline topic switch --force-phase2`", problem)
+			"storage (%w): restore the disk, or run `strandline topic switch TOPIC --force-phase2 --partition %d`",
+			problem, s.id.ID.Index)
 	}
 	if o.deps.Unelected || s.id.alone() { // the log follows no leader
 		if err := s.yieldToSeal(at); err != nil {
