@@ -39,7 +39,7 @@ func (r *run) recoverPartition(t *control.Topic, p *control.Partition, found []*
 	case r.kept != nil:
 		sealed, unconfirmed = r.reconcileKept(t, p, judgment)
 	case p.Seal.Sealed():
-		sealed = r.reconcileSealed(t, p, judgment)
+		sealed, unconfirmed = r.reconcileSealed(t, p, judgment)
 	case !r.opts.InPlace: // the disk may have what the bucket lacks
 		r.reconcileGaps(t, p, judgment)
 	case r.opts.Recovering && t.Configs["remote.storage.enable"] != "false": // otherwise they were deleted on request

@@ -81,7 +81,7 @@ type PartitionReport struct {
 	Gaps     []Gap             `json:"gaps"`
 	Problems []Problem         `json:"problems"` // segments that are missing, corrupt or overlapping
 
-	// Unconfirmed has the offsets that only the disks of a cluster's nodes can have. It needs Report.Kept.
+	// Unconfirmed has the offsets that only the nodes' disks can have. It needs Report.Kept or Options.Recovering.
 	Unconfirmed []Gap `json:"unconfirmed,omitempty"`
 
 	Seal *SealReport `json:"seal,omitempty"` // nil for a classic partition

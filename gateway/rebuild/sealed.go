@@ -105,8 +105,11 @@ func (r *run) adoptSeals() {
 	}
 }
 
-// reconcileSealed extends res, which describes the remote segments, with the WAL.
-func (r *run) reconcileSealed(t *control.Topic, p *control.Partition, res *plan.Judgment) *SealReport {
+// reconcileSealed extends res, which describes the remote segments, with the WAL. It also returns
+// PartitionReport.Unconfirmed.
+func (r *run) reconcileSealed(
+	t *control.Topic, p *control.Partition, res *plan.Judgment,
+) (_ *SealReport, unconfirmed []Gap) {
 	id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
 	index, _ := remoteindex.New(id, p.Gen, res.Kept) // the rows were validated
 	b := seal.Tiers{State: p.Seal, Start: p.LogStart, WAL: seal.Range{From: p.Seal.Offset, End: p.Seal.Offset}, Remote: index}
@@ -148,6 +151,11 @@ func (r *run) reconcileSealed(t *control.Topic, p *control.Partition, res *plan.
 	resume, err := b.Plan(tiers.NoOffset, false)
 	switch {
 	case r.opts.InPlace && p.Seal.Phase == seal.Phase1:
+		for _, gap := range missing {
+			if r.opts.Recovering { // its plan must not rely on a disk that it has not seen
+				unconfirmed = append(unconfirmed, Gap{gap.From, gap.End})
+			}
+		}
 		missing = nil // the disk has what is not uploaded yet
 	case r.opts.AcceptLoss:
 		p.Seal.Lost = slices.Concat(p.Seal.Lost, missing)
@@ -164,7 +172,7 @@ func (r *run) reconcileSealed(t *control.Topic, p *control.Partition, res *plan.
 	if resume.Action == seal.Rebuild {
 		rep.Anchor, rep.AnchorEpoch = remote.SegmentKey(resume.Anchor), res.Lineage.EpochFor(b.WALStart()-1)
 	}
-	return rep
+	return rep, unconfirmed
 }
 
 // saveWAL writes the recovered index to the bucket, from where the next start loads it.

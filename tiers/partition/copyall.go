@@ -50,6 +50,9 @@ func (up *uploader) addWaiter(s *state, response chan<- error) {
 
 // untieredErr returns the error for a caller that waits for uploads while they are disabled.
 func (s *state) untieredErr() error {
+	if s.bucket && s.config.Remote {
+		return tiers.E(tiers.InvalidConfig, "upload", s.place, "uploads are paused: set remote.log.copy.disable=false")
+	}
 	return tiers.E(tiers.InvalidConfig, "upload", s.place, "uploads are disabled: they require a bucket, remote.storage.enable=true and remote.log.copy.disable=false")
 }
 
