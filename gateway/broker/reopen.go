@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/internal/trash"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/local"
@@ -88,6 +89,9 @@ func (b *Broker) Reopen(ctx context.Context, topic string, index int32, acceptLo
 	switch p := b.row(tp); { // this node's replica may be open, but have no leader
 	case p.Placement.Rebuilt:
 		return errRebuilt(s.identity)
+	case cluster.SwitchForbidsUnclean(p) && b.leaderless(tp):
+		return tiers.E(tiers.NotLeader, opReopen, tp.String(), "it has no leader during its switch to object-first "+
+			"storage: see `strandline topic switch %s --status`", topic)
 	case p.Placement.DiskLost:
 		return errDiskLost(tp.String())
 	case b.leaderless(tp):

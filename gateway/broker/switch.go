@@ -290,6 +290,9 @@ func (sw *switcher) override(
 		if !sw.has(s.identity) {
 			return tiers.E(tiers.NotLeader, opSwitch, place, "this node has no replica of the partition: send the request to one of the nodes %v", was.Replicas)
 		}
+		if was.Placement.Rebuilt { // until its election, the WAL and the bucket do not show what the disks have
+			return errRebuilt(s.identity)
+		}
 		if err := sw.configs.CheckHold(opSwitch, e.topic.Configs, topic); err != nil {
 			return err
 		}

@@ -33,7 +33,7 @@ func (b *Broker) SwitchStatus(topic string) ([]SwitchProgress, error) {
 			p.View = st.owner.View()
 		}
 		if p.Seal.Phase != seal.Classic {
-			p.Cause, p.Remedy = b.switcher.diagnose(*p, st, paused)
+			p.Cause, p.Remedy = b.switcher.diagnose(topic, *p, st, paused)
 		}
 		if cause, remedy := s.prefix.Load().diagnose(); cause != "" && p.Seal.Phase == seal.Phase1 && st.owner != nil {
 			p.Cause, p.Remedy = cause, remedy
@@ -42,20 +42,22 @@ func (b *Broker) SwitchStatus(topic string) ([]SwitchProgress, error) {
 	return out, nil
 }
 
-func (sw *switcher) diagnose(p SwitchProgress, st *slotState, uploadsPaused bool) (cause, remedy string) {
+func (sw *switcher) diagnose(topic string, p SwitchProgress, st *slotState, uploadsPaused bool) (cause, remedy string) {
 	const checkBucket = "restore access to the object store; the operation is retried automatically"
 	override := map[seal.Phase]string{
-		seal.Pending: ", or run `strandline topic switch --abort`",
-		seal.Phase1:  fmt.Sprintf(", or run `strandline topic switch --force-phase2 --partition %d`", p.Index),
+		seal.Pending: ", or run `strandline topic switch " + topic + " --abort`",
+		seal.Phase1:  fmt.Sprintf(", or run `strandline topic switch %s --force-phase2 --partition %d`", topic, p.Index),
 	}[p.Seal.Phase]
 	if p.Seal.Phase == seal.Phase1 && len(p.Replicas) > 1 {
 		override += " against another replica's node, which keeps the records that it has"
 	}
 	switch v, unpublished := p.View, sw.updates.publishing.Load(); {
+	case p.Placement.Rebuilt:
+		return "the partition awaits its replicas after a recovery", "follow `strandline status`"
 	case sw.offline(p.Leader):
 		return fmt.Sprintf("the leader, node %d, is offline", p.Leader), "restart that node" + override
 	case st.offline:
-		return st.err.Error(), "remove the cause and run `strandline topic reopen`" + override
+		return st.err.Error(), "remove the cause and run `strandline topic reopen " + topic + "`" + override
 	case p.Leader != sw.o.Node.ID:
 		return "", ""
 	case v == nil:

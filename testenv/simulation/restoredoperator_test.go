@@ -215,7 +215,7 @@ func (s *restoreStory) openOfflinePartitions() {
 // forceAdvisedSwitch opens a partition whose leader lacks the classic records of a switch in phase 1.
 func (f *fork) forceAdvisedSwitch() {
 	for _, m := range f.machines {
-		if conditions, _ := m.conditions(); containing(conditions, "topic switch --force-phase2") == nil {
+		if conditions, _ := m.conditions(); containing(conditions, "--force-phase2") == nil {
 			checked(m.broker().ForcePhase2(f.ctx, "classic", 0, true))(f.world)
 			f.sleep(time.Minute)
 		}

@@ -177,7 +177,9 @@ func switchAndUpload(f *fork) {
 // beginSwitch leaves a bucket in which the switch is in phase 1.
 func beginSwitch(f *fork) {
 	f.awaitLeader(f.classic)
-	f.awaitInSync(f.classic, f.machines...)
+	if !f.single() {
+		f.awaitInSync(f.classic, f.machines...)
+	}
 	f.bucket.Add(memory.Fault{Ops: ^memory.OpPut, Key: remote.TopicsPrefix, Sticky: true}) // phase 2 checks the segments
 	leader := f.leaderOf(f.classic).broker()
 	f.must(leader.Switch(f.ctx, "classic", broker.SwitchOptions{}))

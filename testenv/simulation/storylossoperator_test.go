@@ -41,7 +41,7 @@ func (s *lossStory) recover() {
 	if m := s.abandoned; m != nil {
 		// Its replacement, with the same ID and an empty disk, arrives only after service has resumed.
 		// A follower cannot pass a gap in the bucket, which awaits all replicas, or one before a seal.
-		s.settleWith(s.bucket == s.checkedBucket && s.countSwitching() == 0)
+		s.settleWith(s.bucket == s.checkedBucket && !s.isSwitching())
 		s.followStatus(func(c admin.Condition) bool { return c.Code == "partition-leaderless" })
 		s.abandoned = nil
 		s.startAsAdvised(m)

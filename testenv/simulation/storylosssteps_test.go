@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -182,7 +183,7 @@ func (s *lossStory) addPartition() bool {
 // reassign moves each partition to the two nodes that do not lead it.
 func (s *lossStory) reassign() {
 	s.recover()
-	s.await("the end of the switch", func() bool { return s.countSwitching() == 0 })
+	s.await("the end of the switch", func() bool { return !s.isSwitching() })
 	for _, p := range s.logs {
 		leader := s.leaderOf(p.partition)
 		part := kmsg.AlterPartitionAssignmentsRequestTopicPartition{
@@ -249,7 +250,7 @@ func (s *lossStory) provideCopies() {
 type round struct{ layout, partitions int }
 
 func (s *lossStory) takeRound() {
-	s.backUpWith(s.countSwitching()) // their last classic records may not be uploaded
+	s.backUpDespite(func(fault string) bool { return strings.Contains(fault, "its switch has yet to upload") })
 	s.backup = &round{s.layout, len(s.logs)}
 }
 

@@ -38,16 +38,13 @@ func (s *lossStory) finishSwitch() {
 	s.produce()
 }
 
-// forceSwitch is `topic switch --force-phase2 --accept-loss` on the running replica with the newest record.
+// forceSwitch is `topic switch --force-phase2 --accept-loss` on any running replica.
 func (s *lossStory) forceSwitch(p *lossPartition, index string) error {
 	if int(p.index) != p.number(index) {
 		return nil
 	}
-	longest := slices.MaxFunc(s.replicas(p, s.up()), func(a, b *machine) int {
-		return p.onDisk(a).last.age() - p.onDisk(b).last.age()
-	})
 	force := admin.Switch{Action: admin.SwitchForcePhase2, Partition: &p.index, AcceptLoss: true}
-	_, err := longest.admin().Switch(s.ctx, p.topic.name, force)
+	_, err := s.replicas(p, s.up())[0].admin().Switch(s.ctx, p.topic.name, force)
 	return err
 }
 
@@ -59,13 +56,8 @@ func (s *lossStory) awaitPhase(phase seal.Phase) {
 	})
 }
 
-func (s *lossStory) countSwitching() (n int) {
-	for _, p := range s.logs {
-		if p.row().Seal.Switching() {
-			n++
-		}
-	}
-	return n
+func (s *lossStory) isSwitching() bool {
+	return slices.ContainsFunc(s.logs, func(p *lossPartition) bool { return p.row().Seal.Switching() })
 }
 
 // noteSwitches must follow every recovery too, which can return to a state from before the switch.

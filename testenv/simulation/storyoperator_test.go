@@ -5,6 +5,7 @@ package simulation
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -175,15 +176,14 @@ func (s *story) abortAsOperator() {
 }
 
 // backUp runs one round, always into the same target.
-func (s *story) backUp() { s.backUpWith(0) }
+func (s *story) backUp() { s.backUpDespite(func(string) bool { return false }) }
 
-// backUpWith permits a number of faults.
-func (s *story) backUpWith(faults int) {
+func (s *story) backUpDespite(expected func(fault string) bool) {
 	c := backup.NewCopier(distant{s.bucket, s.dice}, s.target, backup.Options{})
 	defer c.Close()
 	round, err := c.Round(s.ctx)
-	s.require(err == nil && len(round.Lost) == 0 && len(round.Faults) <= faults,
-		"the backup reports %+v: %v", round, err)
+	round.Faults = slices.DeleteFunc(round.Faults, expected)
+	s.require(err == nil && len(round.Lost)+len(round.Faults) == 0, "the backup reports %+v: %v", round, err)
 }
 
 // leader returns the leader of the story's topic, or the first node if there is none.

@@ -25,7 +25,6 @@ func (w *world) awaitPhase2(p *partition) {
 // backUpPhase1 switches the classic partition, and makes f.older a backup from phase 1, which has only the records that
 // were uploaded before.
 func (f *fork) backUpPhase1() {
-	f.awaitInSync(f.classic, f.machines...)
 	f.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: remote.TopicsPrefix, Sticky: true})
 	live := f.bucket
 	beginSwitch(f)
@@ -40,7 +39,7 @@ func (f *fork) backUpPhase1() {
 func (w *world) recoverPhase1(evicts bool) *partition {
 	w.start()
 	p := w.createOn("classic", nil, w.machines...)
-	f, leader, others := &fork{world: w, classic: p}, w.machines[0], w.machines[1:]
+	f, others := &fork{world: w, classic: p}, w.machines[1:]
 	w.produce(p, "first")
 	w.uploadAll(p, 1)
 	w.produce(p, "tail")
@@ -48,7 +47,7 @@ func (w *world) recoverPhase1(evicts bool) *partition {
 	w.produce(p, "second")
 	w.awaitCopies("second", w.machines...)
 	w.uploadAll(p, 3)
-	w.stopNodes(leader)
+	w.stopNodes(w.machines[0])
 	if evicts {
 		w.must(others[0].configure(p, settings{"local.retention.bytes": "0"}))
 		w.sleep(10 * time.Minute) // for the retention
@@ -63,7 +62,8 @@ func (w *world) recoverPhase1(evicts bool) *partition {
 	w.sleep(lease)
 	w.dropDatabase()
 	w.bucket = memory.New()
-	w.applyRecover(recoverOn(leader, f.older))
+	plan := w.applyRecover(recoverOn(w.machines[0], f.older))
+	w.must(containing(plan.Unknown, "classic/0, offsets [1,2), unless a node's disk has them"))
 	w.own.setLost(false)
 	return p
 }
@@ -89,6 +89,55 @@ func TestLongestLogContinuesABackupFromPhase1(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestPlanOfASingleNodeInPhase1NamesWhatItsDiskLacks(t *testing.T) {
+	for _, evicts := range []bool{false, true} {
+		t.Run(fmt.Sprint("evicts=", evicts), func(t *testing.T) {
+			singleNode.play(t, func(w *world) {
+				w.start()
+				m := w.machines[0]
+				f := &fork{world: w, classic: w.createOn("classic", nil, m)}
+				w.produce(f.classic, "tail")
+				f.backUpPhase1()
+				if evicts {
+					w.evictUploaded("classic")
+				}
+				w.loseDatabase(memory.New())
+				plan := w.applyRecover(recoverOn(m, f.older))
+				w.equal(len(plan.Lost) > 0, evicts)
+			})
+		})
+	}
+}
+
+func TestRecoveryNamesPausedUploads(t *testing.T) {
+	singleNode.play(t, func(w *world) {
+		w.start()
+		m := w.machines[0]
+		p := w.createOn("classic", settings{"remote.log.copy.disable": "true", "local.retention.ms": "-2"}, m)
+		w.produce(p, "first")
+		w.rejected(m.admin().Copy(w.ctx, "classic", 0, true), "uploads are paused: set")
+		w.loseDatabase(w.bucket)
+		w.must(containing(w.applyRecover(recoverOn(m, nil)).Notes, "uploads are paused in classic"))
+	})
+}
+
+// Before the election, an override would not see the object-first records on the disks.
+func TestSwitchAwaitsTheElectionOfARecovery(t *testing.T) {
+	cluster.play(t, func(w *world) {
+		p := w.recoverPhase1(false)
+		w.startNodes(w.machines[:2]...)
+		w.sleep(time.Minute)
+		node := w.machines[0].broker()
+		w.must(containing(checked(node.SwitchStatus("classic"))(w)[0].Cause, "awaits its replicas"))
+		_, err := node.Reseal(w.ctx, "classic", 0, 1, true)
+		w.rejected(err, "no leader is elected")
+		_, err = node.ForcePhase2(w.ctx, "classic", 0, true)
+		w.rejected(err, "no leader is elected")
+		w.startNodes(w.machines[2])
+		w.wantValues(p, "first", "tail", "second", "last")
+	})
 }
 
 func TestBackupFromPhase1ContinuesWithoutANode(t *testing.T) {
@@ -163,16 +212,25 @@ func TestUncleanElectionInPhase1GivesUpNoClassicRecord(t *testing.T) {
 }
 
 func TestResealFollowsAnUncleanElectionInPhase1(t *testing.T) {
-	cluster.play(t, func(w *world) {
-		p := w.recoverPhase1(false)
-		w.electEmptyDisks()
-		checked(w.machines[1].broker().Reseal(w.ctx, "classic", 0, 1, true))(w)
-		w.produce(p, "next")
-		w.wantValues(p, "first", "next")
-		w.startNodes(w.machines[0])
-		w.wantRecordsOn(w.machines[0], p, atOffsets(0, "first", "next"))
-		w.require(w.machines[0].stores("second"), "the object-first record is deleted")
-	})
+	for _, opened := range []bool{false, true} { // the first node has found its log beyond the WAL
+		t.Run(fmt.Sprint("opened=", opened), func(t *testing.T) {
+			cluster.play(t, func(w *world) {
+				p, m := w.recoverPhase1(false), w.machines[0]
+				if opened {
+					w.startNodes(m)
+					w.sleep(time.Minute)
+					w.stopNodes(m)
+				}
+				w.electEmptyDisks()
+				checked(w.machines[1].broker().Reseal(w.ctx, "classic", 0, 1, true))(w)
+				w.startNodes(m)
+				w.produce(p, "next")
+				w.awaitCopies("next", m)
+				w.wantRecordsOn(m, p, atOffsets(0, "first", "next"))
+				w.wantSetAside(m, "second")
+			})
+		})
+	}
 }
 
 // Only a follower has the record whose WAL object is lost, and it starts last.
@@ -290,6 +348,7 @@ func TestLeaderlessPendingSwitchFollowsTheAdvice(t *testing.T) {
 				w.startNodes(m)
 				w.sleep(time.Minute)
 				if !recovered {
+					w.rejected(w.reopenClassic(false), "topic switch classic --status")
 					w.must(containing(checked(m.conditions())(w), "topic switch classic --abort"))
 					checked(m.admin().Switch(w.ctx, "classic", admin.Switch{Action: admin.SwitchAbort}))(w)
 				}

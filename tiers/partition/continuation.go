@@ -182,6 +182,11 @@ func (s *state) recordContinuation(o opening, at tiers.Offset) (err error) {
 // noteIfAhead records that a kept log is beyond the WAL, if it is. The same write applies the missed resumptions, which
 // would otherwise be needed again after a crash.
 func (s *state) noteIfAhead(o opening, keep bool) error {
+	if s.continued.Ahead && s.local.LogEnd() <= s.continued.WALEnd { // as after a reseal
+		if err := s.endAhead(false); err != nil {
+			return err
+		}
+	}
 	end := s.wal.status.End
 	beyond := keep && o.deps.Continuations != nil && s.local.LogEnd() > max(end, s.wal.start)
 	if beyond && s.continued.markAhead(end) {

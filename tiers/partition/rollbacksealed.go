@@ -28,8 +28,10 @@ func (s *state) compareClassicPart(o opening) error {
 		Lineage: s.local.Lineage(), LogStart: max(s.local.LogStart(), s.wal.start), LogEnd: s.local.LogEnd(),
 	}
 	agreed, settled := s.id.Seal.Divergence(own), true
-	switch missed := !s.id.Seal.Switching() || !s.id.inSync(); {
-	case !missed && agreed < s.id.Seal.Offset && agreed < own.LogEnd: // the replica check keeps this log closed
+	// Before the election after a rebuild, the row can list a node as in sync whose disk is an outdated copy.
+	diverged := agreed < s.id.Seal.Offset && agreed < own.LogEnd
+	switch missed := !s.id.Seal.Switching() || !s.id.inSync() || diverged && o.deps.Unelected; {
+	case !missed && diverged: // the replica check keeps this log closed
 		return nil
 	case !certain: // even a switch that has waited for this node can be from another history
 		if err := s.setAsideFrom(agreed); err != nil || !missed {

@@ -21,6 +21,12 @@ const AnswerWait = 5 * time.Second
 
 const opElect = "elect leader"
 
+// SwitchForbidsUnclean reports whether only an in-sync replica may lead p, because of a switch to object-first storage.
+// After a rebuild, it is unknown which replicas are in sync.
+func SwitchForbidsUnclean(p control.Partition) bool {
+	return p.Seal.Switching() && !p.Placement.Rebuilt
+}
+
 // mayElectUnclean returns why p needs or allows no unclean election.
 func (s *State) mayElectUnclean(p control.Partition) error {
 	running := func(id tiers.NodeID) bool { return s.status(id) != Offline }
@@ -31,13 +37,13 @@ func (s *State) mayElectUnclean(p control.Partition) error {
 			"repeat the election after cluster.lease", silent[0])
 	case !p.Placement.Leaderless() && slices.ContainsFunc(p.InSync, running):
 		return tiers.E(tiers.Conflict, "", "", "an in-sync replica is online, so no unclean election is needed")
-	case p.Seal.Switching() && !p.Placement.Rebuilt: // a rebuilt one knows of no in-sync replica to wait for
+	case SwitchForbidsUnclean(p):
 		return tiers.E(tiers.InvalidRequest, "", "", "unclean elections are not allowed during a switch to "+
-			"object-first storage: see `strandline topic switch --status`")
+			"object-first storage: see `strandline topic switch TOPIC --status`")
 	case !online:
 		return tiers.Unlabeled(tiers.NotLeader, tiers.E(tiers.Other, "", "", "none of the replicas %v is online: "+
-			"start one, or if they are lost, add one with `strandline cluster remove %d --reassign` "+
-			"and repeat this command", p.Replicas, p.Leader))
+			"start one, with an empty directory if its disk is lost, or add one with "+
+			"`strandline cluster remove %d --reassign`, and repeat this command", p.Replicas, p.Leader))
 	}
 	return nil
 }

@@ -135,7 +135,7 @@ func (s Shared) leaderSteps(state *cluster.State, t control.Topic, p control.Par
 		}
 	case !p.Placement.Rebuilt:
 		lastResort := elect("if they are lost, elect a replica that may lack acknowledged records")
-		if p.Seal.Switching() {
+		if cluster.SwitchForbidsUnclean(p) {
 			lastResort = endSwitch(t, p)
 		}
 		return []client.Step{
@@ -158,8 +158,9 @@ func endSwitch(t control.Topic, p control.Partition) client.Step {
 	if !p.Seal.Sealed() {
 		return runOn("if they are lost, abort its switch, and check again", "topic switch", t.Name, "--abort")
 	}
-	return lossy(runOn("if they are lost, force its switch on the replica with the longest log", "topic switch", t.Name,
-		"--force-phase2", "--partition", fmt.Sprint(p.Index), "--accept-loss"))
+	const text = "if their disks are lost, force its switch on a node that has a replica, even an empty one"
+	flags := []string{"--force-phase2", "--partition", fmt.Sprint(p.Index), "--accept-loss"}
+	return lossy(runOn(text, "topic switch", t.Name, flags...))
 }
 
 // judgeNodes reports what the nodes have published with their leases. That is available even from a node that
