@@ -1,7 +1,9 @@
 package gateway
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"os"
 	"path"
@@ -12,26 +14,47 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// auxiliaryFiles returns the checkpoints, indexes and snapshots on the disk, and the segment directory.
-func (s *site) auxiliaryFiles() (files map[string]string, segments string) {
-	files = map[string]string{}
+// fileNames lists the data directory.
+func (s *site) fileNames() (names []string) {
 	for dirs := []string{"/data"}; len(dirs) > 0; dirs = dirs[1:] {
 		entries, err := s.disk.ReadDir(dirs[0])
-		s.must(err)
+		if !errors.Is(err, fs.ErrNotExist) { // a running node may have removed it
+			s.must(err)
+		}
 		for _, e := range entries {
-			switch name := path.Join(dirs[0], e.Name()); {
-			case e.IsDir():
+			name := path.Join(dirs[0], e.Name())
+			if e.IsDir() {
 				dirs = append(dirs, name)
-			case strings.HasSuffix(name, ".log"):
-				segments = dirs[0]
-			case strings.HasSuffix(name, "checkpoint"), strings.HasSuffix(name, "index"), strings.HasSuffix(name, ".snapshot"), strings.Contains(name, "clean"):
-				b, err := fsys.ReadFile(s.disk, name)
-				s.must(err)
-				files[name] = string(b)
+			} else {
+				names = append(names, name)
 			}
 		}
 	}
-	return files, segments
+	return names
+}
+
+// segmentDir returns the last directory with segments. It opens no file, so the node may run.
+func (s *site) segmentDir() (dir string) {
+	for _, name := range s.fileNames() {
+		if strings.HasSuffix(name, ".log") {
+			dir = path.Dir(name)
+		}
+	}
+	return dir
+}
+
+// auxiliaryFiles returns the checkpoints, indexes and snapshots of a stopped node.
+func (s *site) auxiliaryFiles() map[string]string {
+	files := map[string]string{}
+	for _, name := range s.fileNames() {
+		if strings.HasSuffix(name, "checkpoint") || strings.HasSuffix(name, "index") ||
+			strings.HasSuffix(name, ".snapshot") || strings.Contains(name, "clean") {
+			b, err := fsys.ReadFile(s.disk, name)
+			s.must(err)
+			files[name] = string(b)
+		}
+	}
+	return files
 }
 
 // evict deletes the local segments that are uploaded.
@@ -90,8 +113,7 @@ func TestAuxiliaryFilesCannotOverruleRecords(t *testing.T) {
 		for epoch := range 3 {
 			if epoch > 0 {
 				stopNode(t, s.Node)
-				files, _ := s.auxiliaryFiles()
-				older = append(older, files)
+				older = append(older, s.auxiliaryFiles())
 				s.start()
 			}
 			produce(t, s.Node, 10*epoch, 10*epoch+10)
@@ -105,8 +127,7 @@ func TestAuxiliaryFilesCannotOverruleRecords(t *testing.T) {
 			s.disk, s.objects = killed(s.disk, s.objects)
 		}
 		stopNode(t, s.Node)
-		files, dir := s.auxiliaryFiles()
-		for _, fault := range fileFaults(files, older, dir) {
+		for _, fault := range fileFaults(s.auxiliaryFiles(), older, s.segmentDir()) {
 			t.Run(fmt.Sprintf("%+v/%s", tc, path.Base(fault.name)), func(t *testing.T) {
 				c := &site{t: t, config: s.config, disk: s.disk.KillCopy(), objects: s.objects.Clone()}
 				if fault.content == nil {

@@ -86,8 +86,7 @@ func (s *site) corruptObject(base int, suffix string) {
 }
 
 func (s *site) editSegment(base int, edit func(f fsys.File, size int64) error) {
-	_, dir := s.auxiliaryFiles()
-	f, err := s.disk.OpenFile(fmt.Sprintf("%s/%020d.log", dir, base), os.O_RDWR, 0)
+	f, err := s.disk.OpenFile(s.segmentPath(base), os.O_RDWR, 0)
 	s.must(err)
 	st, err := f.Stat()
 	s.must(err)

@@ -22,8 +22,7 @@ func (s *site) restart() {
 }
 
 func (s *site) segmentPath(base int) string {
-	_, dir := s.auxiliaryFiles()
-	return fmt.Sprintf("%s/%020d.log", dir, base)
+	return fmt.Sprintf("%s/%020d.log", s.segmentDir(), base)
 }
 
 func (s *site) removeSegment(base int) { s.must(s.disk.Remove(s.segmentPath(base))) }
