@@ -282,7 +282,6 @@ func (r *run) read(ctx context.Context) error {
 	if err := cmp.Or(r.recordLostTails(), r.noteOutdatedReplicas()); err != nil {
 		return err
 	}
-	r.notePausedUploads()
 	if err := r.recordLostRewrites(); err != nil {
 		return err
 	}

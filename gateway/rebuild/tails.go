@@ -5,7 +5,6 @@ package rebuild
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/promotion"
@@ -80,18 +79,4 @@ func inSyncReplicas(st control.State) map[tiers.PartitionID][]tiers.NodeID {
 		}
 	}
 	return out
-}
-
-// notePausedUploads names the topics in which a recovery cannot give the bucket the records that only a disk has.
-func (r *run) notePausedUploads() {
-	var paused []string
-	for _, t := range r.state.Topics {
-		if !t.Deleted() && t.Configs["remote.log.copy.disable"] == "true" {
-			paused = append(paused, t.Name)
-		}
-	}
-	if r.opts.Recovering && len(paused) > 0 {
-		r.report.Note("uploads are paused in %s, so the records that the bucket lacks may stay on a single disk: set "+
-			"remote.log.copy.disable=false once the nodes run", strings.Join(paused, ", "))
-	}
 }

@@ -23,27 +23,29 @@ func (w *world) awaitPhase2(p *partition) {
 }
 
 // backUpPhase1 switches the classic partition, and makes f.older a backup from phase 1, which has only the records that
-// were uploaded before.
-func (f *fork) backUpPhase1() {
+// were uploaded before. It returns a copy of the stores from that time.
+func (f *fork) backUpPhase1() stores {
 	f.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: remote.TopicsPrefix, Sticky: true})
 	live := f.bucket
 	beginSwitch(f)
 	f.older = f.round()
+	saved := f.stores().clone()
 	live.Clear()
 	f.bucket = live
 	f.awaitPhase2(f.classic)
+	return saved
 }
 
-// recoverPhase1 loses all but the disks after a switch. The backup has "first", and its leader has "tail", which ends
-// the classic records, and "second". The other disks have "last" too, and only that if evicts is set. No node runs.
-func (w *world) recoverPhase1(evicts bool) *partition {
+// crashAfterPhase1 stops the nodes after a switch. The copies from phase 1 have "first", and their leader has "tail",
+// which ends the classic records, and "second". The other disks have "last" too, and only that if evicts is set.
+func (w *world) crashAfterPhase1(evicts bool) (*fork, stores) {
 	w.start()
 	p := w.createOn("classic", nil, w.machines...)
 	f, others := &fork{world: w, classic: p}, w.machines[1:]
 	w.produce(p, "first")
 	w.uploadAll(p, 1)
 	w.produce(p, "tail")
-	f.backUpPhase1()
+	saved := f.backUpPhase1()
 	w.produce(p, "second")
 	w.awaitCopies("second", w.machines...)
 	w.uploadAll(p, 3)
@@ -60,12 +62,29 @@ func (w *world) recoverPhase1(evicts bool) *partition {
 	w.sleep(lease)
 	w.crashNodes(others...)
 	w.sleep(lease)
+	return f, saved
+}
+
+// recoverPhase1 loses all but the disks of crashAfterPhase1, and recovers from the backup. No node runs.
+func (w *world) recoverPhase1(evicts bool) *partition {
+	f, _ := w.crashAfterPhase1(evicts)
 	w.dropDatabase()
 	w.bucket = memory.New()
 	plan := w.applyRecover(recoverOn(w.machines[0], f.older))
 	w.must(containing(plan.Unknown, "classic/0, offsets [1,2), unless a node's disk has them"))
 	w.own.setLost(false)
-	return p
+	return f.classic
+}
+
+// wantWholeLog checks that every record of crashAfterPhase1 is served, and that no replica has set its log aside.
+func (w *world) wantWholeLog(p *partition) {
+	w.awaitPhase2(p)
+	w.produce(p, "next")
+	w.wantValues(p, "first", "tail", "second", "last", "next")
+	w.awaitInSync(p, w.machines...)
+	for _, m := range w.machines {
+		w.require(!m.shows("logs-set-aside"), "%s has set its log aside", m.name)
+	}
 }
 
 func TestLongestLogContinuesABackupFromPhase1(t *testing.T) {
@@ -74,17 +93,8 @@ func TestLongestLogContinuesABackupFromPhase1(t *testing.T) {
 			t.Run(fmt.Sprint("evicts=", evicts, ",order=", order), func(t *testing.T) {
 				cluster.play(t, func(w *world) {
 					p := w.recoverPhase1(evicts)
-					for _, i := range order {
-						w.startNodes(w.machines[i])
-						w.sleep(time.Minute)
-					}
-					w.awaitPhase2(p)
-					w.produce(p, "next")
-					w.wantValues(p, "first", "tail", "second", "last", "next")
-					w.awaitInSync(p, w.machines...)
-					for _, m := range w.machines {
-						w.require(!m.shows("logs-set-aside"), "%s has set its log aside", m.name)
-					}
+					w.startInTurn(order...)
+					w.wantWholeLog(p)
 				})
 			})
 		}
@@ -109,18 +119,6 @@ func TestPlanOfASingleNodeInPhase1NamesWhatItsDiskLacks(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestRecoveryNamesPausedUploads(t *testing.T) {
-	singleNode.play(t, func(w *world) {
-		w.start()
-		m := w.machines[0]
-		p := w.createOn("classic", settings{"remote.log.copy.disable": "true", "local.retention.ms": "-2"}, m)
-		w.produce(p, "first")
-		w.rejected(m.admin().Copy(w.ctx, "classic", 0, true), "uploads are paused: set")
-		w.loseDatabase(w.bucket)
-		w.must(containing(w.applyRecover(recoverOn(m, nil)).Notes, "uploads are paused in classic"))
-	})
 }
 
 // Before the election, an override would not see the object-first records on the disks.
@@ -231,6 +229,42 @@ func TestResealFollowsAnUncleanElectionInPhase1(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The backup has the first node out of sync, so that it compares its log only once, and before the reseal.
+func TestResealKeepsACopyOfRecordsBeyondTheWAL(t *testing.T) {
+	cluster.play(t, func(w *world) {
+		w.start()
+		m, leader := w.machines[0], w.machines[1]
+		p := w.createOn("classic", nil, leader, w.machines[2], m)
+		w.produce(p, "first")
+		w.uploadAll(p, 1)
+		w.produce(p, "tail")
+		w.awaitCopies("tail", m)
+		w.stopNodes(m)
+		w.awaitInSync(p, w.machines[1:]...)
+		w.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: remote.TopicsPrefix, Sticky: true})
+		w.must(leader.broker().Switch(w.ctx, "classic", broker.SwitchOptions{AllowOfflineReplicas: true}))
+		w.sleep(lease)
+		backup := w.firstRound(leader)
+		w.startNodes(m)
+		w.produce(p, "second")
+		w.awaitCopies("second", m)
+		w.sleep(lease)
+		w.loseDatabase(memory.New())
+		w.applyRecover(recoverOn(m, backup))
+		w.own.setLost(false)
+		w.startInTurn(0)
+		w.stopNodes(m)
+
+		w.electEmptyDisks()
+		checked(leader.broker().Reseal(w.ctx, "classic", 0, 1, true))(w)
+		w.startNodes(m)
+		w.produce(p, "next")
+		w.awaitCopies("next", m)
+		w.wantRecordsOn(m, p, atOffsets(0, "first", "next"))
+		w.wantSetAside(m, "second")
+	})
 }
 
 // Only a follower has the record whose WAL object is lost, and it starts last.

@@ -245,7 +245,7 @@ func (cl *logCleaner) obstacle(s *state, op string) error {
 	case s.index().Rows() > 0 && s.config.deletesRemote():
 		return tiers.E(tiers.InvalidConfig, op, s.place, "remote storage is being disabled, and compaction resumes once the remote segments are deleted: %s",
 			cmp.Or(s.disabler.waitingFor(), "try again later, and see the log if this persists"))
-	case s.index().Rows() > 0 || s.uploader.currentBase() != tiers.NoOffset:
+	case s.index().Rows() > 0 || s.uploader.currentBase() != tiers.NoOffset || s.mayUpload():
 		return tiers.E(tiers.InvalidConfig, op, s.place, "the partition has remote segments but uploads are off; set remote.storage.enable=true and remote.log.copy.disable=false")
 	}
 	return nil

@@ -150,6 +150,9 @@ func (s *state) tiered() bool {
 	return s.bucket && s.config.Remote && !s.config.Retention.CopyPaused
 }
 
+// mayUpload is tiered, except during a rescue.
+func (s *state) mayUpload() bool { return s.tiered() || s.view != nil && s.view.rescuing }
+
 // plan starts the next upload, if there is one.
 func (up *uploader) plan(s *state) {
 	if !s.bucket || up.current != nil || !s.catalog.Settled() || !up.retry.Due(s.plannedAt) {
@@ -158,7 +161,7 @@ func (up *uploader) plan(s *state) {
 	if up.startRepair(s) {
 		return
 	}
-	if !s.tiered() {
+	if !s.mayUpload() {
 		if len(up.waiters) > 0 { // uploads were disabled while the callers waited
 			up.failWaiters(s.untieredErr())
 		}

@@ -36,7 +36,7 @@ func (up *uploader) addWaiter(s *state, response chan<- error) {
 		response <- err
 		return
 	}
-	if !s.tiered() {
+	if !s.mayUpload() {
 		response <- s.untieredErr()
 		return
 	}

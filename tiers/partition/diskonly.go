@@ -3,10 +3,12 @@ package partition
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/internal/view"
+	"github.com/strandline-io/strandline/tiers/wal"
 )
 
 type (
@@ -55,6 +57,16 @@ func (s *state) activeStranded() bool {
 	return s.sealed() && s.view != nil && len(s.view.log.Stranded(s.local.Active().Base)) > 0
 }
 
+// rescuing reports whether paused uploads must go on, because the bucket has lost object-first records that this disk
+// has. Followers copy those only from the bucket, so no other disk would get them.
+func (s *state) rescuing(v *view.View) bool {
+	if !s.sealed() || !s.id.Leads() || !s.config.Retention.CopyPaused {
+		return false
+	}
+	onlyOnDisk := func(d wal.Damage) bool { return d.End <= v.LocalLogEnd && !v.Uploaded(max(d.From, v.LogStart), d.End) }
+	return len(v.Stranded(s.id.Seal.Offset)) > 0 || slices.ContainsFunc(s.wal.log.Damage(), onlyOnDisk)
+}
+
 // rollDiskOnly closes the active segment, unless the WAL protects it.
 func (s *state) rollDiskOnly() error {
 	if s.sealed() && !s.activeStranded() {
@@ -67,7 +79,7 @@ func (s *state) rollDiskOnly() error {
 // upload fails. If a transaction is open, it fails after uploading the records below the last stable
 // offset. It does nothing on a follower or while uploads are disabled.
 func (o *Owner) UploadDiskOnly(ctx context.Context) error {
-	if !o.id.Leads() || !o.View().log.Tiered || o.DiskOnly().Bytes == 0 {
+	if v := o.View(); !o.id.Leads() || !v.log.Tiered && !v.rescuing || o.DiskOnly().Bytes == 0 {
 		return nil
 	}
 	if err := o.try(ctx, "roll", (*state).rollDiskOnly); err != nil {

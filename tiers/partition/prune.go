@@ -44,6 +44,11 @@ func (o *Owner) copyAndPrune(ctx context.Context) error {
 	if err := o.CopyAll(ctx); err != nil || o.wal == nil {
 		return err
 	}
+	return o.prune(ctx)
+}
+
+// prune waits until the WAL has released the uploaded records.
+func (o *Owner) prune(ctx context.Context) error {
 	const after = " while the write-ahead log releases the uploaded records"
 	return o.await(ctx, "upload", after, func(s *state, response chan<- error) { s.pruner.addWaiter(s, response) })
 }

@@ -78,7 +78,7 @@ func (s *state) classicTail(o opening, end tiers.Offset) localTail {
 }
 
 // checkClassicEnd compares the last classic batch below agreed with the sealed log. It returns the offset below which
-// the local log may stay, which requires proof. Unless settled is set, the next leader epoch must repeat this.
+// the local log may stay, which requires proof. Unless settled is set, settleDoubt or the next leader epoch decides.
 func (s *state) checkClassicEnd(o opening, agreed tiers.Offset) (_ tiers.Offset, settled bool, _ error) {
 	end := min(agreed, cmp.Or(s.continued.Unproven, agreed))
 	tail := s.classicTail(o, end)
@@ -86,7 +86,7 @@ func (s *state) checkClassicEnd(o opening, agreed tiers.Offset) (_ tiers.Offset,
 	if last, err := tail.lastBatch(tail.offsets.To); err == nil && last.Length == 0 { // it has no classic record left
 		return agreed, true, nil
 	}
-	// Until the bucket has the sealed log, only the leader does. It needs no copy from a follower.
+	// Until the bucket has the sealed log, the leader's copy is the one that continues.
 	askLeader := s.id.Seal.Switching() && s.id.Leader >= 0
 	found, err := s.seekClassicProof(o, tail, end, askLeader)
 	if found == plan.Undecided && !askLeader {
@@ -95,8 +95,10 @@ func (s *state) checkClassicEnd(o opening, agreed tiers.Offset) (_ tiers.Offset,
 	switch {
 	case found == plan.SameRecords:
 		return agreed, true, nil
-	case found == plan.OtherRecords, askLeader, err == nil && !s.id.Seal.Switching():
+	case found == plan.OtherRecords, err == nil && !s.id.Seal.Switching():
 		return 0, true, o.ctx.Err()
+	case askLeader: // it may be offline, or have evicted the records, so this can be their only copy
+		s.doubt = unproven
 	case s.id.Leader >= 0:
 		return 0, false, tiers.E(tiers.Other, "", "", "compare the local log with the bucket: %w", err)
 	}

@@ -78,7 +78,8 @@ func (ro *segmentRoller) uploadJitter(s *state, age time.Duration) time.Duration
 // and compaction handle only closed segments.
 func (ro *segmentRoller) nextDeadline(s *state) time.Time {
 	a := s.local.Active()
-	if max(s.config.Local.SegmentAge, s.uploadAge()) <= 0 || a.Size == 0 || !s.tiered() && s.config.Retention.Policy == (Policy{}) && s.config.Compaction.MaxLag == 0 {
+	needed := s.mayUpload() || s.config.Retention.Policy != (Policy{}) || s.config.Compaction.MaxLag != 0
+	if max(s.config.Local.SegmentAge, s.uploadAge()) <= 0 || a.Size == 0 || !needed {
 		return time.Time{}
 	}
 	first := a.FirstAppend

@@ -160,8 +160,11 @@ func (o *Owner) replaceWALDamage(ctx context.Context) (end tiers.Offset, err err
 	if err := o.try(ctx, opVerify, (*state).onRoll); err != nil {
 		return 0, err
 	}
+	if err := o.CopyAll(ctx); err != nil && !o.Uploaded(0, end) { // a pause holds back the later segments
+		return 0, err
+	}
 	// The pruner must not wait for the followers, which cannot copy the damaged ranges either.
-	if err := o.copyAndPrune(ctx); err != nil {
+	if err := o.prune(ctx); err != nil {
 		return 0, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, pruneWait)

@@ -43,10 +43,12 @@ type View struct {
 	recopying   bool           // see state.recopying
 	electable   []tiers.NodeID // the followers that are in the ISR or joining it
 	lagged      bool           // remote storage is enabled, even if uploads are paused
+	rescuing    bool           // see state.rescuing
 	blank       bool           // see state.blank
 	doubt       doubt
 	awaitsProof bool          // see state.awaitsProof
 	ledUnproven tiers.Offset  // see continuationState
+	unproven    tiers.Offset  // likewise
 	followed    int64         // see continuationState.Followed
 	lastBatch   string        // see Position.LastBatch
 	givenUp     []local.Range // see state.givenUp
@@ -107,14 +109,14 @@ func (s *state) onView() *View {
 		*log = view.View{
 			Watermarks: s.marks(), Tokens: s.tokens(), Compacted: s.compacted(),
 			Files: s.onFiles(), LocalLineage: s.local.Lineage(), LocalLogEnd: s.local.LogEnd(),
-			Index: s.index(), IndexComplete: s.catalog.Invalid() == nil, Tiered: s.tiered(),
+			Index: s.index(), IndexComplete: s.catalog.Invalid() == nil, Tiered: s.tiered(), Leads: s.id.Leads(),
 		}
 		log.Authority, log.WAL, log.WALStart = s.authority(), s.wal.log, s.wal.status.Start // after marks, which updates them
 		log.OutdatedEnd, log.Gaps = s.outdatedFor(log)
 		log.Settled = s.settled
 		v.Watermarks, v.LocalLogEnd, v.blank = log.Watermarks, log.LocalLogEnd, s.blank
 		v.doubt, v.followed, v.lastBatch = s.doubt, s.continued.Followed, s.lastBatch
-		v.awaitsProof, v.ledUnproven = s.awaitsProof(), s.continued.LedUnproven
+		v.awaitsProof, v.ledUnproven, v.unproven = s.awaitsProof(), s.continued.LedUnproven, s.continued.Unproven
 		v.late, v.certain, v.givenUp = s.comparer.standing(), s.certainRollback(), s.givenUp
 		v.excisions, v.electable, v.recopying = s.excisions.excisionLevels, s.isr.Electable(), s.recopying(v.LogStart)
 		v.cannotLead = s.comparer.pending() || s.continued.Ahead && s.sealed()
@@ -123,7 +125,8 @@ func (s *state) onView() *View {
 		v.CompactionErr = s.cleaner.failure()
 		v.PolicyDue = s.cleaner.due(s)
 		v.lag, v.InSync, v.Held = s.onLag(v), s.isr.InSync(), s.retention.heldAbove(v.LogStart)
-		if v.lag.Segments == 0 || !log.Tiered {
+		v.rescuing = s.rescuing(log)
+		if v.lag.Segments == 0 || !log.Tiered && !v.rescuing {
 			s.uploader.clearStall(s)
 			v.Copying = nil
 		}
@@ -183,7 +186,7 @@ func (v *View) same(w *View) bool {
 	return v.Watermarks == w.Watermarks && v.log.Tokens == w.log.Tokens && v.History == w.History && v.Epoch == w.Epoch && errors.Is(v.Err, w.Err) &&
 		v.LocalLogEnd == w.LocalLogEnd && v.DurableEnd == w.DurableEnd && v.WAL == w.WAL && v.excisions == w.excisions &&
 		v.recopying == w.recopying && v.doubt == w.doubt && v.followed == w.followed && v.late == w.late &&
-		v.awaitsProof == w.awaitsProof &&
+		v.awaitsProof == w.awaitsProof && v.rescuing == w.rescuing &&
 		v.lastBatch == w.lastBatch && v.cannotLead == w.cannotLead && slices.Equal(v.electable, w.electable) &&
 		errors.Is(v.CompactionErr, w.CompactionErr) && v.PolicyDue.Equal(w.PolicyDue) &&
 		v.log.Files == w.log.Files && v.Copying == w.Copying && v.Held == w.Held && v.Gone == w.Gone && v.Hold == w.Hold && v.InSync == w.InSync && v.log.Tiered == w.log.Tiered && v.blank == w.blank && v.lag == w.lag && v.log.Index == w.log.Index &&
