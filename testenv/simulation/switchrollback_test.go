@@ -63,8 +63,10 @@ func TestFollowerInPhase1IsComparedOnceItsLeaderAnswers(t *testing.T) {
 			w.must(b.broker().Switch(w.ctx, q.topic.name, broker.SwitchOptions{AllowOfflineReplicas: true}))
 			w.awaitEqual("the phase", func() any { return w.awaitLeader(q).Identity().Seal.Phase }, seal.Phase1)
 		}
+		w.produce(p, "from the WAL") // the follower copies this one, which must prove nothing
 		heal := all(w.net.Cut(a.name, b.name), w.net.Cut(a.name, c.name))
 		w.startNodes(a)
+		w.awaitCopies("from the WAL", a)
 		w.sleep(time.Minute)
 		w.equal(a.glob("*-0.before-*"), []string(nil))
 		for _, q := range []*partition{p, same} {
