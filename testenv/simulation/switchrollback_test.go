@@ -5,13 +5,11 @@ package simulation
 
 import (
 	"fmt"
-	"slices"
 	"testing"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/seal"
-	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -43,35 +41,40 @@ func TestFollowersKeepTheirLogsAfterARollbackToPhase1(t *testing.T) {
 	}
 }
 
+// cutOffInPhase1 starts the first node with "the only copy" at the offset at which topic t has continued with "second".
+// That topic and an unchanged one are in phase 1, and the node cannot reach their leaders until heal is called.
+func (w *world) cutOffInPhase1() (p, same *partition, heal, resumeUploads func()) {
+	a, b, c := w.machines[0], w.machines[1], w.machines[2]
+	p, same = w.createOn("t", nil, b, c, a), w.createOn("same", nil, b, c, a)
+	w.produce(p, "first")
+	w.produce(same, "unchanged")
+	w.sleep(lease) // for the replicas
+	older, epoch := w.stores().clone(), p.row().Epoch+20
+	w.electUpTo(p, epoch, b, c)
+	w.produce(p, "the only copy")
+	w.sleep(lease)
+	w.rollBackAllBut(a, older)
+	w.startNodes(b, c)
+	w.awaitInSync(p, b, c)
+	w.electUpTo(p, epoch, b, c)
+	w.produce(p, "second")
+	resumeUploads = nodePair{world: w}.holdPuts(remote.TopicsPrefix)
+	for _, q := range []*partition{p, same} {
+		w.must(b.broker().Switch(w.ctx, q.topic.name, broker.SwitchOptions{AllowOfflineReplicas: true}))
+		w.awaitEqual("the phase", func() any { return w.awaitLeader(q).Identity().Seal.Phase }, seal.Phase1)
+	}
+	heal = all(w.net.Cut(a.name, b.name), w.net.Cut(a.name, c.name))
+	w.startInTurn(0)
+	return p, same, heal, resumeUploads
+}
+
 func TestFollowerInPhase1IsComparedOnceItsLeaderAnswers(t *testing.T) {
 	directed(t, func(w *world, a, b, c *machine) {
-		p, same := w.createOn("t", nil, b, c, a), w.createOn("same", nil, b, c, a)
-		w.produce(p, "first")
-		w.produce(same, "unchanged")
-		w.sleep(lease) // for the replicas
-		older, epoch := w.stores().clone(), p.row().Epoch+20
-		w.electUpTo(p, epoch, b, c)
-		w.produce(p, "the only copy")
-		w.sleep(lease)
-		w.rollBackAllBut(a, older)
-		w.startNodes(b, c)
-		w.awaitInSync(p, b, c)
-		w.electUpTo(p, epoch, b, c)
-		w.produce(p, "second")
-		defer nodePair{world: w}.holdPuts(remote.TopicsPrefix)()
-		for _, q := range []*partition{p, same} {
-			w.must(b.broker().Switch(w.ctx, q.topic.name, broker.SwitchOptions{AllowOfflineReplicas: true}))
-			w.awaitEqual("the phase", func() any { return w.awaitLeader(q).Identity().Seal.Phase }, seal.Phase1)
-		}
-		w.produce(p, "from the WAL") // the follower copies this one, which must prove nothing
-		heal := all(w.net.Cut(a.name, b.name), w.net.Cut(a.name, c.name))
-		w.startNodes(a)
-		w.awaitCopies("from the WAL", a)
-		w.sleep(time.Minute)
+		p, same, heal, resumeUploads := w.cutOffInPhase1()
+		defer resumeUploads()
 		w.equal(a.glob("*-0.before-*"), []string(nil))
-		for _, q := range []*partition{p, same} {
-			w.require(!a.offersRepair(q) && !slices.Contains(q.row().InSync, tiers.NodeID(a.id)), "%s is used without proof", q.topic.name)
-		}
+		w.require(!a.offersRepair(p), "a repair can read the log")
+		w.must(containing(checked(a.conditions())(w), "awaits its comparison with the leader's"))
 
 		heal()
 		w.awaitInSync(p, a, b, c)
@@ -79,5 +82,25 @@ func TestFollowerInPhase1IsComparedOnceItsLeaderAnswers(t *testing.T) {
 		w.awaitCopies("second", a)
 		w.equal(len(a.glob("*-0.before-*")), 1)
 		w.wantSetAside(a, "the only copy")
+	})
+}
+
+func TestFollowerInPhase1TakesOverOnlyWithProof(t *testing.T) {
+	directed(t, func(w *world, _, b, c *machine) {
+		p, _, heal, resumeUploads := w.cutOffInPhase1()
+		leader, other := b, c
+		if w.leaderOf(p) == c {
+			leader, other = c, b
+		}
+		w.crashNodes(other)
+		w.awaitInSync(p, leader)
+		w.crashNodes(leader)
+		w.wipeNodes(leader)
+		resumeUploads()
+		heal()
+		w.startNodes(leader)
+		w.sleep(3 * time.Minute)
+		w.startNodes(other)
+		w.wantValues(p, "first", "second")
 	})
 }

@@ -150,7 +150,7 @@ func (s *state) tiered() bool {
 	return s.bucket && s.config.Remote && !s.config.Retention.CopyPaused
 }
 
-// mayUpload is tiered, except during a rescue.
+// mayUpload reports whether uploads are enabled, or a rescue overrides their pause.
 func (s *state) mayUpload() bool { return s.tiered() || s.view != nil && s.view.rescuing }
 
 // plan starts the next upload, if there is one.

@@ -77,15 +77,20 @@ func (s *state) rollDiskOnly() error {
 
 // UploadDiskOnly rolls the active segment and waits until the bucket has every record, or until an
 // upload fails. If a transaction is open, it fails after uploading the records below the last stable
-// offset. It does nothing on a follower or while uploads are disabled.
+// offset. It does nothing on a follower, or while uploads are disabled and no rescue is due.
 func (o *Owner) UploadDiskOnly(ctx context.Context) error {
-	if v := o.View(); !o.id.Leads() || !v.log.Tiered && !v.rescuing || o.DiskOnly().Bytes == 0 {
+	v := o.View()
+	if !o.id.Leads() || !v.log.Tiered && !v.rescuing || o.DiskOnly().Bytes == 0 {
 		return nil
 	}
 	if err := o.try(ctx, "roll", (*state).rollDiskOnly); err != nil {
 		return err
 	}
-	return o.copyAll(ctx, o.wal == nil)
+	err := o.copyAll(ctx, o.wal == nil)
+	if v.rescuing && o.DiskOnly().Bytes == 0 && o.View().Err == nil { // the pause holds back the later segments
+		return nil
+	}
+	return err
 }
 
 // uploadAge returns the age at which the active segment is rolled for upload, or 0 for no limit.

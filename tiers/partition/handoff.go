@@ -203,7 +203,7 @@ func (s *state) reconcile(o opening) error {
 // fetch. After a purge, in-sync replicas may also lack state that was not fully replicated.
 func (s *state) isBlank() bool {
 	end := s.local.LogEnd()
-	return !s.sealed() && end == s.local.LogStart() && (!s.id.inSync() || end == 0 && s.id.Gen > 1)
+	return end == s.local.LogStart() && (!s.id.inSync() || end == 0 && s.id.Gen > 1)
 }
 
 // agreedBefore returns the high watermark as of the last checkpoint. It is at least the local log

@@ -232,9 +232,6 @@ func (o *Owner) compareWithLeader(ctx context.Context, b Beyond) (plan.LateVerdi
 		Dropped:    v.LogStart > b.LogStart || !v.log.Uploaded(b.LocalLogStart, v.LocalLogStart),
 		CanRestart: b.LocalLogStart == b.LogStart || v.log.Uploaded(b.LocalLogStart-1, b.LocalLogStart),
 	}
-	if o.id.Seal.Sealed() { // the seal bounds the classic records, and the comparer has those that follow
-		end, evidence = min(v.unproven, o.id.Seal.Offset), plan.LateFollower{Unread: true}
-	}
 	if verdict := evidence.Verdict(); verdict != plan.AwaitAnswers {
 		return verdict, nil
 	}

@@ -173,6 +173,9 @@ func (d Deps) probeLeader(ctx context.Context, id Identity, want local.Range) (p
 func (d Deps) probeDisk(
 	ctx context.Context, node tiers.NodeID, id Identity, at tiers.Offset, indexed bool,
 ) (probe, error) {
+	if d.ReadReplica == nil {
+		return probe{}, errSilentReplica
+	}
 	nothing := probe{absent: local.Range{To: noLimit}}
 	switch page, err := d.ReadReplica(ctx, node, id, local.Range{From: at, To: noLimit}); {
 	case err != nil:

@@ -5,6 +5,7 @@ package partition
 import (
 	"cmp"
 	"context"
+	"errors"
 
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
@@ -78,7 +79,7 @@ func (s *state) classicTail(o opening, end tiers.Offset) localTail {
 }
 
 // checkClassicEnd compares the last classic batch below agreed with the sealed log. It returns the offset below which
-// the local log may stay, which requires proof. Unless settled is set, settleDoubt or the next leader epoch decides.
+// the local log may stay, which requires proof. Unless settled is set, the next leader epoch must repeat this.
 func (s *state) checkClassicEnd(o opening, agreed tiers.Offset) (_ tiers.Offset, settled bool, _ error) {
 	end := min(agreed, cmp.Or(s.continued.Unproven, agreed))
 	tail := s.classicTail(o, end)
@@ -95,31 +96,43 @@ func (s *state) checkClassicEnd(o opening, agreed tiers.Offset) (_ tiers.Offset,
 	switch {
 	case found == plan.SameRecords:
 		return agreed, true, nil
-	case found == plan.OtherRecords, err == nil && !s.id.Seal.Switching():
+	case found == plan.OtherRecords, err == nil && (askLeader || !s.id.Seal.Switching()):
 		return 0, true, o.ctx.Err()
-	case askLeader: // it may be offline, or have evicted the records, so this can be their only copy
-		s.doubt = unproven
+	case askLeader && errors.Is(err, errUnmatched): // as in plan.LateFollower, it can fill the leader's gap
+		return agreed, true, nil
+	case askLeader: // it may have the only copy, but an open log could be elected or evicted without proof
+		return 0, false, tiers.E(tiers.TimedOut, "", "", "the local log may be from before a rollback, and "+
+			"awaits its comparison with the leader's on node %d: %w; if that log stays offline, stop all nodes and run "+
+			"`strandline recover`", s.id.Leader, err)
 	case s.id.Leader >= 0:
 		return 0, false, tiers.E(tiers.Other, "", "", "compare the local log with the bucket: %w", err)
 	}
 	return agreed, false, s.noteUnproven(end) // the election must see this log
 }
 
+// errUnmatched means that the leader has evicted some records, and that their upload is undone.
+var errUnmatched = errors.New("neither the leader nor the bucket has the records")
+
 // seekClassicProof compares a classic tail with the bucket and, if askLeader is set, with the leader's disk where the
-// bucket lacks the records. The local batches below end count.
+// bucket lacks the records. The local batches below end count. It fails with errUnmatched only if all have answered.
 func (s *state) seekClassicProof(o opening, tail localTail, end tiers.Offset, askLeader bool) (plan.Likeness, error) {
 	bucket := o.deps.bucketCopy(o.ctx, s.id, s.authority(), s.wal.log, tail)
 	bucket.mayBeOlder = s.continued.Followed >= o.deps.Rollbacks.Certain
+	var silent, unmatched error
 	c, err := tail.compare(o.ctx, func(ctx context.Context, at tiers.Offset) (probe, error) {
 		p, err := bucket.probe(ctx, at)
 		if p.Length > 0 || !askLeader || !s.id.Seal.Switching() && p.loss == noLoss {
 			return p, err
 		}
-		led, err := o.deps.probeLeader(ctx, s.id, local.Range{From: at, To: s.id.Seal.Offset})
-		if led.Length == 0 && p.digest != nil {
-			return p, nil
+		led, failed := o.deps.probeDisk(ctx, s.id.Leader, s.id, at, false)
+		if led.Length > 0 {
+			return led, nil
 		}
-		return led, err
+		silent = cmp.Or(silent, failed) // the bucket can still refute an earlier batch
+		if p.digest == nil {
+			unmatched = errUnmatched
+		}
+		return p, err
 	})
 	if c.found != plan.Undecided {
 		return c.found, nil
@@ -130,7 +143,7 @@ func (s *state) seekClassicProof(o opening, tail localTail, end tiers.Offset, as
 	if c.common != tiers.NoOffset {
 		return plan.SameRecords, nil
 	}
-	return c.found, cmp.Or(err, walErr)
+	return c.found, cmp.Or(err, walErr, silent, unmatched)
 }
 
 // noteUnproven must succeed before the log gets other batches from end on, which would pass any comparison.

@@ -86,7 +86,7 @@ func (s *state) checkReplica(o opening) (keep bool, err error) {
 			"storage (%w): restore the disk, or run `strandline topic switch TOPIC --force-phase2 --partition %d`",
 			problem, s.id.ID.Index)
 	}
-	if o.deps.Unelected || s.id.alone() || s.continued.Ahead { // no leader has had these records, or discarded them
+	if o.deps.Unelected || s.id.alone() || s.continued.Ahead { // no leader has overruled these records
 		if err := s.yieldToSeal(at); err != nil {
 			return false, err
 		}

@@ -48,7 +48,6 @@ type View struct {
 	doubt       doubt
 	awaitsProof bool          // see state.awaitsProof
 	ledUnproven tiers.Offset  // see continuationState
-	unproven    tiers.Offset  // likewise
 	followed    int64         // see continuationState.Followed
 	lastBatch   string        // see Position.LastBatch
 	givenUp     []local.Range // see state.givenUp
@@ -116,7 +115,7 @@ func (s *state) onView() *View {
 		log.Settled = s.settled
 		v.Watermarks, v.LocalLogEnd, v.blank = log.Watermarks, log.LocalLogEnd, s.blank
 		v.doubt, v.followed, v.lastBatch = s.doubt, s.continued.Followed, s.lastBatch
-		v.awaitsProof, v.ledUnproven, v.unproven = s.awaitsProof(), s.continued.LedUnproven, s.continued.Unproven
+		v.awaitsProof, v.ledUnproven = s.awaitsProof(), s.continued.LedUnproven
 		v.late, v.certain, v.givenUp = s.comparer.standing(), s.certainRollback(), s.givenUp
 		v.excisions, v.electable, v.recopying = s.excisions.excisionLevels, s.isr.Electable(), s.recopying(v.LogStart)
 		v.cannotLead = s.comparer.pending() || s.continued.Ahead && s.sealed()
