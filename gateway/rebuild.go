@@ -113,6 +113,9 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 		if o.Disk, err = recovery.Logs(base.FS, c.DataDir); err != nil {
 			return rep, err
 		}
+	} else if d.InPlace && c.DataDir != "" {
+		disk, _ := recovery.Logs(base.FS, c.DataDir) // the nodes set aside the logs of a purge that this misses
+		o.NodeLogs = disk.Logs
 	}
 	if d.InPlace && !d.Promote { // a backup is expected to be older
 		if err := previous.Compare(ctx, reader, &o); err != nil {

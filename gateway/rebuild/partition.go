@@ -8,7 +8,6 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/trash"
-	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/plan"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -72,25 +71,6 @@ func (r *run) recoverPartition(t *control.Topic, p *control.Partition, found []*
 	}
 	r.lineages[id] = judgment.Lineage
 	r.report.Partitions = append(r.report.Partitions, rep)
-}
-
-// followPurge moves a partition to the newest history with a complete segment, if the metadata lacks its
-// purge. A purge starts a leader epoch, so only segments from after the known epoch can show one.
-func (r *run) followPurge(t *control.Topic, p *control.Partition, found []*finding) {
-	gen := p.Gen
-	for _, f := range found {
-		if f.valid && f.segment.CopierEpoch > p.Epoch {
-			gen = max(gen, f.segment.Gen)
-		}
-	}
-	if p.Gen == 0 || gen == p.Gen {
-		return
-	}
-	r.report.doubt(OutdatedMetadata, "the metadata lacks a purge of %s-%d", t.Name, p.Index)
-	r.report.Note("%s/%d was purged after the last metadata backup: its segments have history generation %d, "+
-		"but the metadata journal has %d", t.Name, p.Index, gen, p.Gen)
-	p.Gen, p.LogStart = gen, 0
-	p.Seal = seal.State{} // the commit log would name an object-first history
 }
 
 func (r *run) evidence(t *control.Topic, p *control.Partition, found []*finding) plan.Evidence {

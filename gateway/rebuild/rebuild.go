@@ -74,6 +74,8 @@ type Options struct {
 	OnDisk map[tiers.PartitionID]tiers.LeaderEpoch
 	// Disk is the evidence of those logs.
 	Disk compare.Store
+	// NodeLogs are the logs of one of a cluster's nodes. They show purges, and nothing about the other disks.
+	NodeLogs map[tiers.PartitionID]compare.Log
 	// CheckHistory, if set, reviews the bucket's claim and the read-only pass. It can refuse a history from which those
 	// logs have diverged, or return the ones that the caller must not keep as they are.
 	CheckHistory func(context.Context, History) (SuspectLogs, error)

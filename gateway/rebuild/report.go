@@ -60,10 +60,11 @@ type Report struct {
 	Stats   int64   `json:"stat_requests"`
 	Seconds float64 `json:"seconds"`
 
-	routine  map[string]bool                      // the notes that Caveats omits
-	replaced bool                                 // see noteReplaced
-	longer   int                                  // see noteLongerLogs
-	tails    map[tiers.PartitionID]promotion.Tail // see LostTail
+	routine  map[string]bool                        // the notes that Caveats omits
+	replaced bool                                   // see noteReplaced
+	longer   int                                    // see noteLongerLogs
+	purges   map[tiers.PartitionID]tiers.HistoryGen // see RepeatedPurge
+	tails    map[tiers.PartitionID]promotion.Tail   // see LostTail
 }
 
 // PartitionReport describes one recovered partition.

@@ -67,6 +67,8 @@ type Options struct {
 	// starts at the log end stays in the lineage, because it shows that an election discarded whatever other
 	// replicas have from there on in earlier epochs. Those of a lost tail stay in the checkpoint until Assign.
 	KeepEpochs bool
+	// SetAside calls move with an unused name for Dir, if that has a later history than Gen. If it is nil, Open fails.
+	SetAside func(move func(dir string) error) error
 }
 
 // Start is the state that an empty log begins with.

@@ -82,7 +82,9 @@ func (p *opening) claimDir() error {
 		case have.index >= 0 && have.index != want.index:
 			return tiers.E(tiers.InconsistentTopicID, "open log", o.Dir, "the directory belongs to partition %d, not %d: partition directories were swapped or copied; restore their original names", have.index, want.index)
 		case have.gen > want.gen:
-			return later(o, have.gen)
+			if err := p.yieldLater(have.gen); err != nil {
+				return err
+			}
 		}
 	}
 	if err := p.purge(); err != nil {
@@ -107,6 +109,26 @@ const OlderControl = "the control plane is older than the records beside it. Bri
 // Deprecated: errors no longer use it.
 const OutdatedControlPlane = "the control plane is older than the local log; restore its latest state, or stop the node and run " +
 	"`strandline rebuild --in-place` (without a bucket, `strandline serve --take-over`)"
+
+// yieldLater sets aside a directory with a later history, and starts an empty one. The checkpoints go first, because
+// their offsets are those of that history.
+func (p *opening) yieldLater(gen tiers.HistoryGen) error {
+	o := p.o
+	if o.SetAside == nil {
+		return later(o, gen)
+	}
+	_ = o.FS.Remove(p.dir) // only if it is empty, which must not pass for the log
+	err := o.Disk.lower(p.Log, diskEntry{}, func() error {
+		return o.SetAside(func(dir string) error { return o.FS.Rename(o.Dir, dir) })
+	})
+	if err != nil {
+		return tiers.E(tiers.StorageFailed, "set aside the log of a later history", o.Dir, "%w", err)
+	}
+	p.saved, p.kept = diskEntry{id: p.saved.id, clean: tiers.NoOffset}, nil
+	o.Log.Error("set aside a log from after a purge that the control database lacks; it may have the only copy of its "+
+		"records, and the purged ones return", "history_gen", gen)
+	return fsys.MkdirAllSync(o.FS, p.dir, dirPerm)
+}
 
 // later rejects a directory with a later history than the control database knows.
 func later(o Options, gen tiers.HistoryGen) error {
@@ -151,7 +173,7 @@ func (p *opening) purge() error {
 		gen, ok := parseGenDir(e.Name())
 		switch {
 		case ok && gen > p.o.Gen:
-			return later(p.o, gen)
+			return p.yieldLater(gen)
 		case ok && gen < p.o.Gen:
 			old = append(old, gen)
 		}

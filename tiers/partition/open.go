@@ -196,11 +196,15 @@ func (s *state) openLocal(o *opening) error {
 	if s.id.inSync() {
 		onlyCopy = s.id.replicated(noLimit)
 	}
+	setAside := s.setAside
+	if s.id.alone() { // a single node's recovery sees its disk, and repeats the purge
+		setAside = nil
+	}
 	var rejected error
 	log, found, err := local.Open(local.Options{
 		FS: o.deps.FS, Dir: o.deps.Dir, ID: s.id.ID, Name: s.id.Name, Gen: s.id.Gen, Config: s.config.Local,
 		Disk: o.deps.Disk, Empty: start, Now: s.now, Log: s.log, OnlyCopyBelow: onlyCopy,
-		KeepEpochs: !s.id.alone() && !s.sealed(),
+		KeepEpochs: !s.id.alone() && !s.sealed(), SetAside: setAside,
 
 		EarlierThan: func(first tiers.Offset, epoch tiers.LeaderEpoch) (tiers.Lineage, error) {
 			if rejected != nil { // by Hides, so the checkpoint must not be replaced

@@ -81,6 +81,7 @@ func (s *Survey) rebuiltExtents(c Choice, rep *rebuild.Report) (extents []extent
 		if old, ok := surviving[id]; ok && c.KeepDatabase {
 			e.gen = old.Gen
 		}
+		e.gen = max(e.gen, rep.RepeatedPurge(id))
 		var gaps []seal.Range
 		for _, g := range slices.Concat(p.Gaps, p.Unconfirmed) {
 			gaps = append(gaps, seal.Range{From: g.Start, End: g.End})

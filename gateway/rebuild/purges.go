@@ -1,0 +1,57 @@
+package rebuild
+
+// A purge that the metadata lacks is repeated if newer records show it. Otherwise the purged records would return in
+// their place.
+
+import (
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/seal"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// followPurge moves a partition to the newest history with a complete segment or a local log. A purge starts a leader
+// epoch, so only records from after the known epoch can show one. A log without those may be from a history in whose
+// place the bucket's has continued, and its purge would delete acknowledged records.
+func (r *run) followPurge(t *control.Topic, p *control.Partition, found []*finding) {
+	gen, known := p.Gen, p.Epoch
+	for _, f := range found {
+		if f.valid && f.segment.CopierEpoch > p.Epoch {
+			gen, known = max(gen, f.segment.Gen), max(known, f.segment.CopierEpoch)
+		}
+	}
+	id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
+	log, ofCluster := r.opts.NodeLogs[id]
+	if !ofCluster {
+		log = r.opts.Disk.Logs[id]
+	}
+	switch {
+	case p.Gen == 0:
+		return
+	case log.History > gen && log.Epoch > known:
+		r.repeatPurge(t, p, log.History, "its log on this machine has")
+		p.FirstEpoch, p.Epoch = p.Epoch+1, log.Epoch
+		p.Seal, _ = p.Seal.AfterPurge(log.Epoch) // all object-first records have one epoch; a pending switch stays so
+		return
+	case log.History > gen && ofCluster: // a single node follows its disk afterwards
+		r.report.Note("%s/%d was purged on this machine's disk, but the purged records return, because no record "+
+			"shows that this log is newer than the bucket's; the node sets it aside", t.Name, p.Index)
+	}
+	if gen > p.Gen {
+		r.repeatPurge(t, p, gen, "its segments have")
+		p.Seal = seal.State{} // the commit log would name an object-first history
+	}
+}
+
+func (r *run) repeatPurge(t *control.Topic, p *control.Partition, gen tiers.HistoryGen, evidence string) {
+	r.report.doubt(OutdatedMetadata, "the metadata lacks a purge of %s-%d", t.Name, p.Index)
+	r.report.Note("%s/%d was purged after the last metadata backup: %s history generation %d, "+
+		"but the metadata journal has %d", t.Name, p.Index, evidence, gen, p.Gen)
+	p.Gen, p.LogStart = gen, 0
+	if r.report.purges == nil {
+		r.report.purges = map[tiers.PartitionID]tiers.HistoryGen{}
+	}
+	r.report.purges[tiers.PartitionID{Topic: t.ID, Index: p.Index}] = gen
+}
+
+// RepeatedPurge returns the history to which the rebuild has moved a partition despite the metadata, or 0.
+func (r *Report) RepeatedPurge(id tiers.PartitionID) tiers.HistoryGen { return r.purges[id] }
