@@ -303,6 +303,7 @@ func (r *run) conclude(ctx context.Context) error {
 	r.report.Cluster = r.state.Cluster
 	_, r.state.NextProducer = r.state.Unused() // more IDs may have been assigned after the snapshot
 	r.noteWaitingSwitches()
+	r.notePausedUploads()
 	if r.kept == nil {
 		r.doubtSnapshotAge()
 	}

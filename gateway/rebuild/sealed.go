@@ -131,7 +131,12 @@ func (r *run) reconcileSealed(
 		b.WAL, _ = r.wal.Bounds(id, p.Gen)
 	} else if uploaded > p.Seal.Offset {
 		b.WAL, r.report.CommitLogIncomplete = seal.Range{From: uploaded, End: uploaded}, true
-		r.report.Note("the commit log has no entries for object-first partition %s-%d, which stays offline until you run `strandline topic reopen TOPIC --accept-loss`", t.Name, p.Index)
+		unless := ""
+		if r.opts.Recovering && r.opts.InPlace {
+			unless = ", unless a disk has its last uploaded record,"
+		}
+		r.report.Note("the commit log has no entries for object-first partition %s-%d, which stays offline%s until you run "+
+			"`strandline topic reopen TOPIC --accept-loss`", t.Name, p.Index, unless)
 	}
 	if len(lost) > 0 {
 		r.acceptWALLoss(t, p, lost)

@@ -5,6 +5,7 @@ package rebuild
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/promotion"
@@ -79,4 +80,19 @@ func inSyncReplicas(st control.State) map[tiers.PartitionID][]tiers.NodeID {
 		}
 	}
 	return out
+}
+
+// notePausedUploads names the topics in which a recovery cannot give the bucket the classic records that it lacks.
+func (r *run) notePausedUploads() {
+	var paused []string
+	isClassic := func(p control.Partition) bool { return !p.Seal.Sealed() || p.Seal.Switching() }
+	for _, t := range r.state.Topics {
+		if !t.Deleted() && t.Configs["remote.log.copy.disable"] == "true" && slices.ContainsFunc(t.Partitions, isClassic) {
+			paused = append(paused, t.Name)
+		}
+	}
+	if r.opts.Recovering && len(paused) > 0 {
+		r.report.Note("uploads are paused in %s, so the classic records that the bucket lacks stay on the disks that have "+
+			"them: set remote.log.copy.disable=false once the nodes run", strings.Join(paused, ", "))
+	}
 }

@@ -111,3 +111,13 @@ func TestPauseDoesNotPreventAnAcceptedLossOfTheWAL(t *testing.T) {
 		w.wantRecords(p, atOffsets(1, "second"))
 	})
 }
+
+func TestRecoveryNamesPausedClassicTopics(t *testing.T) {
+	singleNode.play(t, func(w *world) {
+		w.pausedTopic(seal.Phase2)
+		m := w.machines[0]
+		w.createOn("paused", settings{"remote.log.copy.disable": "true", "local.retention.ms": "-2"}, m)
+		w.loseDatabase(w.bucket)
+		w.must(containing(w.applyRecover(recoverOn(m, nil)).Notes, "uploads are paused in paused, so"))
+	})
+}

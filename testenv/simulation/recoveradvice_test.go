@@ -12,6 +12,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway"
 	admin "github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
@@ -184,5 +185,34 @@ func TestRecoverLeavesLostWALObjectsToTheDisks(t *testing.T) {
 				}
 			})
 		}
+	})
+}
+
+func TestDiskContinuesWithoutTheCommitLog(t *testing.T) {
+	singleNode.play(t, func(w *world) {
+		w.start()
+		m := w.machines[0]
+		p := w.createOn("wal", settings{"diskless.enable": "true"}, m)
+		w.produce(p, "first")
+		w.uploadAll(p, 1)
+		w.loseDatabase(w.bucket)
+		w.must(w.bucket.Delete(w.ctx, w.bucket.Keys(remote.WALPrefix)...))
+		w.must(containing(w.applyRecover(recoverOn(m, nil)).Notes, "offline, unless a disk has its last uploaded record,"))
+		w.own.setLost(false)
+		w.startNodes(m)
+		w.wantValues(p, "first")
+	})
+}
+
+func TestRefusalNamesTheRecordsInTheWALOfTheBackup(t *testing.T) {
+	singleNode.play(t, func(w *world) {
+		w.pausedTopic(seal.Phase2)
+		m := w.machines[0]
+		backup := w.firstRound(m)
+		w.createOn("later", nil, m)
+		w.loseDatabase(w.bucket)
+		w.must(w.bucket.Delete(w.ctx, w.bucket.Keys(remote.WALPrefix)...))
+		_, err := w.recoverOnce(recoverOn(m, backup))
+		w.rejected(err, "only the backup's write-ahead log has are lost")
 	})
 }

@@ -61,6 +61,10 @@ func (s *Survey) copiesDiverged() string {
 	text := fmt.Sprintf("the bucket (%s) and the backup (%s) may each have changes that the other lacks: run "+
 		"`strandline recover` without --backup to keep the bucket's, or with `--bucket '%s'` in its place to keep "+
 		"the backup's", reason(s.copies.First, s.copies), reason(s.copies.Second, s.copies), s.backup.url)
+	if s.bucket.progress.Commits < s.backup.progress.Commits {
+		text += "; with the bucket's, the object-first records that only the backup's write-ahead log has are lost, and " +
+			"their offsets can be assigned again"
+	}
 	moveAway := "first move the data directory away"
 	if s.Shared {
 		moveAway = "first move every node's data directory away, and name an empty database"
