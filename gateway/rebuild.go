@@ -113,7 +113,7 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 		if o.Disk, err = recovery.Logs(base.FS, c.DataDir); err != nil {
 			return rep, err
 		}
-	} else if d.InPlace && c.DataDir != "" {
+	} else if d.InPlace && c.DataDir != "" && d.survey != nil {
 		disk, _ := recovery.Logs(base.FS, c.DataDir) // the nodes set aside the logs of a purge that this misses
 		o.NodeLogs = disk.Logs
 	}
@@ -134,6 +134,11 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 		reader, o.Backup = source, source.Backup
 		if d.InPlace {
 			o.Survivor = previous.Survivor(ctx, d.KeepDatabase)
+		}
+	}
+	if o.Disk.Logs != nil || o.NodeLogs != nil {
+		if o.DiskSawAllStarts, err = recovery.SawAllStarts(ctx, base.FS, c.DataDir, reader, d.survey); err != nil {
+			return rep, err
 		}
 	}
 	switch {

@@ -10,8 +10,8 @@ import (
 )
 
 // followPurge moves a partition to the newest history with a complete segment or a local log. A purge starts a leader
-// epoch, so only records from after the known epoch can show one. A log without those may be from a history in whose
-// place the bucket's has continued, and its purge would delete acknowledged records.
+// epoch, so only records from after the known epoch can show one. If the bucket has run on without the log, its
+// history may have continued instead, and a purge would delete acknowledged records.
 func (r *run) followPurge(t *control.Topic, p *control.Partition, found []*finding) {
 	gen, known := p.Gen, p.Epoch
 	for _, f := range found {
@@ -24,17 +24,22 @@ func (r *run) followPurge(t *control.Topic, p *control.Partition, found []*findi
 	if !ofCluster {
 		log = r.opts.Disk.Logs[id]
 	}
+	if log.Epoch == tiers.NoEpoch { // it has had no record since the purge
+		log.Epoch = known + 1
+	}
 	switch {
 	case p.Gen == 0:
 		return
-	case log.History > gen && log.Epoch > known:
+	case log.History > gen && log.Epoch > known && r.opts.DiskSawAllStarts:
 		r.repeatPurge(t, p, log.History, "its log on this machine has")
 		p.FirstEpoch, p.Epoch = p.Epoch+1, log.Epoch
 		p.Seal, _ = p.Seal.AfterPurge(log.Epoch) // all object-first records have one epoch; a pending switch stays so
 		return
-	case log.History > gen && ofCluster: // a single node follows its disk afterwards
-		r.report.Note("%s/%d was purged on this machine's disk, but the purged records return, because no record "+
-			"shows that this log is newer than the bucket's; the node sets it aside", t.Name, p.Index)
+	case log.History > gen && ofCluster:
+		r.report.Note("%s/%d was purged on this machine's disk, but the purged records return, because the cluster "+
+			"may have continued them without that disk; the node sets its log aside", t.Name, p.Index)
+	case log.History > gen:
+		r.report.purgedLogs = append(r.report.purgedLogs, id)
 	}
 	if gen > p.Gen {
 		r.repeatPurge(t, p, gen, "its segments have")
@@ -55,3 +60,6 @@ func (r *run) repeatPurge(t *control.Topic, p *control.Partition, gen tiers.Hist
 
 // RepeatedPurge returns the history to which the rebuild has moved a partition despite the metadata, or 0.
 func (r *Report) RepeatedPurge(id tiers.PartitionID) tiers.HistoryGen { return r.purges[id] }
+
+// PurgedLogs returns the logs of a single node whose purge the rebuild has not repeated.
+func (r *Report) PurgedLogs() []tiers.PartitionID { return r.purgedLogs }

@@ -65,6 +65,8 @@ type Report struct {
 	longer   int                                    // see noteLongerLogs
 	purges   map[tiers.PartitionID]tiers.HistoryGen // see RepeatedPurge
 	tails    map[tiers.PartitionID]promotion.Tail   // see LostTail
+
+	purgedLogs []tiers.PartitionID // see PurgedLogs
 }
 
 // PartitionReport describes one recovered partition.

@@ -4,10 +4,13 @@ package simulation
 // (N14).
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/tiers/fsys/mem"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
@@ -24,7 +27,7 @@ func (w *world) purgeAfterCopies(configs settings, values ...string) (*fork, sto
 		w.produce(p, value)
 		w.awaitCopies(value, w.machines...)
 	}
-	w.sleep(lease)
+	w.sleep(15 * time.Second) // for the disks to record all starts
 	w.crashNodes(w.machines...)
 	w.sleep(lease)
 	return f, saved
@@ -107,29 +110,73 @@ func TestLogsOfAnUnseenPurgeAreSetAside(t *testing.T) {
 	})
 }
 
-// The late disk's purge must not delete the records that the cluster has acknowledged without it.
+func TestRecoveryRepeatsAPurgeWithoutLaterRecords(t *testing.T) {
+	eachSize(t, func(t *testing.T, size *deployment) {
+		t.Helper()
+		eachStorage(t, func(t *testing.T, configs settings) {
+			t.Helper()
+			size.play(t, func(w *world) {
+				f, saved := w.purgeAfterCopies(configs)
+				f.recoverAndStart(losePurge["lost"](f, saved))
+				w.produce(f.classic, "next")
+				w.wantRecords(f.classic, atOffsets(0, "next"))
+			})
+		})
+	})
+}
+
+// The late disk has the later leader epoch, but its purge must not delete what the others have acknowledged without it.
 func TestRecoveryRepeatsNoPurgeOfAHistoryThatHasContinued(t *testing.T) {
+	for _, losesBucket := range []bool{false, true} { // only the database then has the start without that disk
+		t.Run(fmt.Sprint("losesBucket=", losesBucket), func(t *testing.T) {
+			directed(t, func(w *world, late, b, c *machine) {
+				p := w.createOn("classic", nil, b, c, late)
+				w.produce(p, "purged")
+				w.uploadAll(p, 1)
+				backup := w.firstRound(b)
+				older := w.stores().clone()
+				w.electUpTo(p, p.row().Epoch+12, b, c)
+				w.must(b.broker().Purge(w.ctx, "classic", broker.History{Gen: 1}))
+				w.produce(p, "first")
+				w.sleep(15 * time.Second) // for the disk to record all starts
+				w.rollBackAllBut(late, older)
+				w.startNodes(b, c)
+				w.awaitInSync(p, b, c)
+				w.produce(p, "next")
+				w.stopNodes(b, c)
+				run := recoverOn(late, nil)
+				if losesBucket {
+					w.bucket, run.backup = memory.New(), backup
+				}
+				w.must(containing(w.applyRecover(run).Notes, "classic/0 was purged on this machine's disk"))
+				w.own.setLost(false)
+				w.startNodes(w.machines...)
+				w.wantRecords(p, atOffsets(0, "purged", "next"))
+				w.wantSetAside(late, "first")
+			})
+		})
+	}
+}
+
+func TestReturningDiskPurgesNothingThatAnotherHasWritten(t *testing.T) {
 	eachStorage(t, func(t *testing.T, configs settings) {
 		t.Helper()
-		cluster.play(t, func(w *world) {
-			f, _ := w.purgeAfterCopies(configs, "first")
-			late, others := w.machines[0], w.machines[1:]
-			w.bucket = memory.New()
-			w.dropDatabase()
-			w.applyRecover(w.newRecoverRun(f.older))
-			w.own.setLost(false)
-			w.startInTurn(1, 2)
-			w.must(others[0].electIn("classic"))
+		singleNode.play(t, func(w *world) {
+			f, saved := w.purgeAfterCopies(configs, "first", "second", "third")
+			m := w.machines[0]
+			original := m.currentDisk().KillCopy()
+			w.wipeNodes(m)
+			w.bucket = saved.bucket
+			f.recoverAndStart(nil)
 			w.produce(f.classic, "next")
-			w.crashNodes(others...)
-			w.sleep(lease)
-			w.dropDatabase()
-			plan := w.applyRecover(recoverOn(late, nil))
-			w.must(containing(plan.Notes, "classic/0 was purged on this machine's disk"))
-			w.own.setLost(false)
-			w.startNodes(w.machines...)
+			w.uploadAll(f.classic, 2)
+			w.stopNodes(m)
+			m.crash(func(*mem.FS) *mem.FS { return original })
+			deps := gateway.RebuildDeps{InPlace: true, TakeOver: true, FS: m.currentDisk(), Bucket: w.bucket}
+			checked(gateway.Rebuild(w.ctx, m.config(), deps))(w)
+			w.startNodes(m)
 			w.wantRecords(f.classic, atOffsets(0, "purged", "next"))
-			w.await("the copy", func() bool { return len(late.glob("*-0.before-*")) == 1 && late.stores("first") })
+			w.wantSetAside(m, "third")
 		})
 	})
 }

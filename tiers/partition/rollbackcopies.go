@@ -184,9 +184,12 @@ func (d Deps) probeDisk(
 		return probe{}, errOfflineReplica
 	case page.Unproven(), indexed && page.Doubt == repair.OnlyIndexed:
 		return nothing, nil
+	case page.Segment.From > at, page.Segment == (local.Range{}) && page.LogEnd > at:
+		nothing.evicted = true
+		return nothing, nil
 	case page.LogEnd <= at && page.Segment.To <= at:
 		return probe{absent: local.Range{From: page.LogEnd, To: noLimit}}, nil
-	case page.Segment.To <= at, page.Segment.From > at:
+	case page.Segment.To <= at:
 		return nothing, nil
 	default:
 		return probeOf(page.Records, at), nil

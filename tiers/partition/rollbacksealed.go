@@ -102,8 +102,9 @@ func (s *state) checkClassicEnd(o opening, agreed tiers.Offset) (_ tiers.Offset,
 		return agreed, true, nil
 	case askLeader: // it may have the only copy, but an open log could be elected or evicted without proof
 		return 0, false, tiers.E(tiers.TimedOut, "", "", "the local log may be from before a rollback, and "+
-			"awaits its comparison with the leader's on node %d: %w; if that log stays offline, stop all nodes and run "+
-			"`strandline recover`", s.id.Leader, err)
+			"awaits its comparison with the leader's on node %d: %w; bring that replica back, or else run `strandline topic "+
+			"switch TOPIC --force-phase2 --partition %d --accept-loss`, which sets this log aside",
+			s.id.Leader, err, s.id.ID.Index)
 	case s.id.Leader >= 0:
 		return 0, false, tiers.E(tiers.Other, "", "", "compare the local log with the bucket: %w", err)
 	}
@@ -119,6 +120,7 @@ func (s *state) seekClassicProof(o opening, tail localTail, end tiers.Offset, as
 	bucket := o.deps.bucketCopy(o.ctx, s.id, s.authority(), s.wal.log, tail)
 	bucket.mayBeOlder = s.continued.Followed >= o.deps.Rollbacks.Certain
 	var silent, unmatched error
+	evicted := tiers.NoOffset
 	c, err := tail.compare(o.ctx, func(ctx context.Context, at tiers.Offset) (probe, error) {
 		p, err := bucket.probe(ctx, at)
 		if p.Length > 0 || !askLeader || !s.id.Seal.Switching() && p.loss == noLoss {
@@ -129,13 +131,16 @@ func (s *state) seekClassicProof(o opening, tail localTail, end tiers.Offset, as
 			return led, nil
 		}
 		silent = cmp.Or(silent, failed) // the bucket can still refute an earlier batch
-		if p.digest == nil {
-			unmatched = errUnmatched
+		if led.evicted && p.digest == nil {
+			evicted = max(evicted, at)
 		}
 		return p, err
 	})
 	if c.found != plan.Undecided {
 		return c.found, nil
+	}
+	if evicted != tiers.NoOffset && evicted == c.at { // nothing after it is unproven
+		unmatched = errUnmatched
 	}
 	// A repeated switch can have the same seal. Only a common object-first batch shows that it is the same switch.
 	later := tail.objectFirst(s.id, s.wal.start, min(end, s.wal.log.Status().Published))

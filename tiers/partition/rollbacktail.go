@@ -90,9 +90,10 @@ type probe struct {
 	rewritten bool // as in compareBatches
 
 	// The other fields apply if it has no records there.
-	absent local.Range // the offsets around it that have no records either, if they are known
-	loss   bucketLoss
-	digest func() plan.Likeness // compares the local log with what is known of a lost object; may be nil
+	absent  local.Range // the offsets around it that have no records either, if they are known
+	loss    bucketLoss
+	evicted bool                 // the log of another replica has the offset, but its disk begins later
+	digest  func() plan.Likeness // compares the local log with what is known of a lost object; may be nil
 }
 
 // probeOf describes the first batch of records, if it has an offset.

@@ -175,6 +175,11 @@ func (all Marks) lastIn(other Marks) int {
 	return -1
 }
 
+// HaveLastOf reports whether another list has marks, and these are certain to have its last one.
+func (all Marks) HaveLastOf(other Marks) bool {
+	return !other.IsEmpty() && slices.ContainsFunc(all.list, other.list[len(other.list)-1].endsWith)
+}
+
 // beginAfter reports whether both lists have marks, and these are all later than the other's.
 func (all Marks) beginAfter(other Marks) bool {
 	return !all.IsEmpty() && !other.IsEmpty() && all.list[0].first > other.list[len(other.list)-1].last

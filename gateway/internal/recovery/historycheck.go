@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/stale"
 	"github.com/strandline-io/strandline/gateway/rebuild"
@@ -90,6 +91,11 @@ func (c HistoryCheck) Run(ctx context.Context, found rebuild.History) (logs rebu
 		logs.Replaced = c.replacedLogs(ctx, own, found)
 	}
 	unseenStart := found.Claim != nil && !heldClaim && !own.Knows(found.Claim.Holder)
+	for _, id := range found.Report.PurgedLogs() { // FollowDisk would delete what the other directory has written
+		if unseenStart && !slices.Contains(logs.Replaced, id) {
+			logs.Replaced = append(logs.Replaced, id)
+		}
+	}
 	if unseenStart || own == nil || found.Claim == nil {
 		logs.Doubted = c.objectFirstLogs(found.Report)
 	}
@@ -97,6 +103,24 @@ func (c HistoryCheck) Run(ctx context.Context, found rebuild.History) (logs rebu
 		found.Note(unseenStartNote)
 	}
 	return logs, nil
+}
+
+// SawAllStarts reports whether a data directory knows the last start of a source, and that of the database of a
+// survey, which may be nil. A lost or corrupt record of the starts proves nothing.
+func SawAllStarts(ctx context.Context, files fsys.FS, dir string, source remote.Bucket, s *Survey) (bool, error) {
+	held, _, err := control.ReadClaim(ctx, source)
+	if err != nil && tiers.KindOf(err) != tiers.CorruptMessage {
+		return false, unreachable(source.String(), err)
+	}
+	own, _ := ReadHistory(files, dir)
+	if err != nil || own == nil || !own.Marks.HaveLastOf(held.History().Marks) {
+		return false, nil
+	}
+	if s == nil {
+		return true, nil
+	}
+	database := s.RememberedClaim()
+	return database == nil || own.Marks.HaveLastOf(database.Marks), nil
 }
 
 // The marks miss what a directory has written in its last seconds before a crash.
