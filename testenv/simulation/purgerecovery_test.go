@@ -150,6 +150,7 @@ func TestRecoveryRepeatsNoPurgeOfAHistoryThatHasContinued(t *testing.T) {
 				}
 				w.must(containing(w.applyRecover(run).Notes, "classic/0 was purged on this machine's disk"))
 				w.own.setLost(false)
+				w.forgetClaim(late) // it is otherwise refused, as the original of restored stores
 				w.startNodes(w.machines...)
 				w.wantRecords(p, atOffsets(0, "purged", "next"))
 				w.wantSetAside(late, "first")
@@ -162,7 +163,7 @@ func TestReturningDiskPurgesNothingThatAnotherHasWritten(t *testing.T) {
 	eachStorage(t, func(t *testing.T, configs settings) {
 		t.Helper()
 		singleNode.play(t, func(w *world) {
-			f, saved := w.purgeAfterCopies(configs, "first", "second", "third")
+			f, saved := w.purgeAfterCopies(configs, "first", "second")
 			m := w.machines[0]
 			original := m.currentDisk().KillCopy()
 			w.wipeNodes(m)
@@ -176,7 +177,7 @@ func TestReturningDiskPurgesNothingThatAnotherHasWritten(t *testing.T) {
 			checked(gateway.Rebuild(w.ctx, m.config(), deps))(w)
 			w.startNodes(m)
 			w.wantRecords(f.classic, atOffsets(0, "purged", "next"))
-			w.wantSetAside(m, "third")
+			w.wantSetAside(m, "second")
 		})
 	})
 }
