@@ -173,6 +173,7 @@ func TestReturningDiskPurgesNothingThatAnotherHasWritten(t *testing.T) {
 			w.uploadAll(f.classic, 2)
 			w.stopNodes(m)
 			m.crash(func(*mem.FS) *mem.FS { return original })
+			w.forgetClaim(m) // as with release 0.6.0, nothing then shows where the histories part
 			deps := gateway.RebuildDeps{InPlace: true, TakeOver: true, FS: m.currentDisk(), Bucket: w.bucket}
 			checked(gateway.Rebuild(w.ctx, m.config(), deps))(w)
 			w.startNodes(m)

@@ -109,11 +109,14 @@ func (c HistoryCheck) Run(ctx context.Context, found rebuild.History) (logs rebu
 // survey, which may be nil. A lost or corrupt record of the starts proves nothing.
 func SawAllStarts(ctx context.Context, files fsys.FS, dir string, source remote.Bucket, s *Survey) (bool, error) {
 	held, _, err := control.ReadClaim(ctx, source)
-	if err != nil && tiers.KindOf(err) != tiers.CorruptMessage {
+	if tiers.KindOf(err) == tiers.CorruptMessage {
+		return false, nil
+	}
+	if err != nil {
 		return false, unreachable(source.String(), err)
 	}
 	own, _ := ReadHistory(files, dir)
-	if err != nil || own == nil || !own.Marks.HaveLastOf(held.History().Marks) {
+	if own == nil || !own.Marks.HaveLastOf(held.History().Marks) {
 		return false, nil
 	}
 	if s == nil {
