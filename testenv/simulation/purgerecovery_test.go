@@ -125,6 +125,32 @@ func TestRecoveryRepeatsAPurgeWithoutLaterRecords(t *testing.T) {
 	})
 }
 
+func TestInterruptedRecoveryRepeatsThePurge(t *testing.T) {
+	eachSize(t, func(t *testing.T, size *deployment) {
+		t.Helper()
+		var states []stores
+		size.play(t, func(w *world) {
+			f, saved := w.purgeAfterCopies(settings{"diskless.enable": "true"}, "first")
+			run := recoverOn(w.machines[0], losePurge["lost"](f, saved))
+			run.step = func() {
+				now := w.stores()
+				now.backup = run.backup
+				states = append(states, now.clone())
+			}
+			w.applyRecover(run)
+		})
+		for i := 0; i < len(states); i += 3 {
+			size.play(t, func(w *world) {
+				w.sleep(time.Hour) // the clock has begun again
+				w.inherit(states[i])
+				(&fork{world: w}).recoverAndStart(states[i].backup)
+				w.equal(w.leading("classic").Identity().Gen, 2)
+				w.equal(len(w.keys("classic")), 1)
+			})
+		}
+	})
+}
+
 // The late disk has the later leader epoch, but its purge must not delete what the others have acknowledged without it.
 func TestRecoveryRepeatsNoPurgeOfAHistoryThatHasContinued(t *testing.T) {
 	for _, losesBucket := range []bool{false, true} { // only the database then has the start without that disk

@@ -175,9 +175,17 @@ func (all Marks) lastIn(other Marks) int {
 	return -1
 }
 
-// HaveLastOf reports whether another list has marks, and these are certain to have its last one.
-func (all Marks) HaveLastOf(other Marks) bool {
-	return !other.IsEmpty() && slices.ContainsFunc(all.list, other.list[len(other.list)-1].endsWith)
+// SawLastStartOf reports whether c, which may be nil, is certain to have the mark of another claim's last start. The
+// marks of the rebuilds that have followed it do not count, because one that is interrupted is repeated.
+func (c *Claim) SawLastStartOf(other *Claim) bool {
+	marks := other.Marks.list
+	for _, h := range slices.Backward(other.Earlier) {
+		if h.Reached == (Progress{}) || len(marks) == 0 || marks[len(marks)-1].began.Ran > 0 { // a start followed h
+			break
+		}
+		marks = marks[:len(marks)-1]
+	}
+	return c != nil && len(marks) > 0 && slices.ContainsFunc(c.Marks.list, marks[len(marks)-1].endsWith)
 }
 
 // beginAfter reports whether both lists have marks, and these are all later than the other's.

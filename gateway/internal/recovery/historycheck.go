@@ -116,14 +116,14 @@ func SawAllStarts(ctx context.Context, files fsys.FS, dir string, source remote.
 		return false, unreachable(source.String(), err)
 	}
 	own, _ := ReadHistory(files, dir)
-	if own == nil || !own.Marks.HaveLastOf(held.History().Marks) {
+	if !own.SawLastStartOf(held.History()) {
 		return false, nil
 	}
 	if s == nil {
 		return true, nil
 	}
 	database := s.RememberedClaim()
-	return database == nil || own.Marks.HaveLastOf(database.Marks), nil
+	return database == nil || own.SawLastStartOf(database), nil
 }
 
 // The marks miss what a directory has written in its last seconds before a crash.
