@@ -34,7 +34,8 @@ type Health struct {
 	Full     error     // why the disk is full and the partitions are read-only
 	Silent   time.Time // when the disk stopped responding; zero if it responds
 
-	Aside []AsideLog
+	Aside          []AsideLog
+	RevertedPurges []string // the partitions of those logs whose purged records have returned
 
 	Control   error // why the control database is unusable until a restart
 	HasBucket bool
@@ -105,6 +106,7 @@ func (b *Broker) Health() Health {
 	h.Disk, h.DiskDown = b.o.Disk.Room(), b.o.Disk.Failed()
 	h.DiskGone, h.Full, h.Control = errors.Is(h.DiskDown, local.ErrGone), h.Disk.Full, b.o.Store.Err()
 	h.Aside = b.AsideLogs()
+	h.RevertedPurges = b.revertedPurges(h.Aside)
 	h.Swept, h.Sweeping = b.gc.Swept(), b.gc.Failing()
 	if e := b.updates.publishing.Load(); e != nil {
 		h.Publishing = e

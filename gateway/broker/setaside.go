@@ -13,6 +13,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
+	"github.com/strandline-io/strandline/tiers/local"
 )
 
 // AsideSuffix follows the name of a file or directory that was set aside, and precedes a timestamp.
@@ -62,6 +63,23 @@ func setAside(
 type AsideLog struct {
 	Partition tiers.PartitionID
 	Dir       string
+	History   tiers.HistoryGen // 0 if it is unknown
+}
+
+func (h *host) describeAside(id tiers.PartitionID, dir string) AsideLog {
+	history, _, _ := local.Newest(h.o.FS, dir) // an unreadable log is listed all the same
+	return AsideLog{id, dir, history}
+}
+
+// revertedPurges returns the partitions whose purge only a log that was set aside shows.
+func (b *Broker) revertedPurges(logs []AsideLog) (names []string) {
+	for _, l := range logs {
+		t, ok := b.Catalog().TopicByID(l.Partition.Topic)
+		if i := int(l.Partition.Index); ok && i < len(t.Partitions) && l.History > t.Partitions[i].Gen {
+			names = append(names, t.Name+"/"+strconv.Itoa(i))
+		}
+	}
+	return names
 }
 
 // findAside records the logs among the entries of the data directory that were set aside.
@@ -70,7 +88,7 @@ func (h *host) findAside(entries []fs.DirEntry) {
 	for _, e := range entries {
 		name, _, renamed := strings.Cut(e.Name(), AsideSuffix)
 		if id, ok := ParsePartitionDir(name); ok && renamed {
-			logs = append(logs, AsideLog{id, h.o.DataDir + "/" + e.Name()})
+			logs = append(logs, h.describeAside(id, h.o.DataDir+"/"+e.Name()))
 		}
 	}
 	h.aside.Store(&logs)
@@ -93,7 +111,8 @@ func (h *host) setAsideWith(id tiers.PartitionID, create func(dir string) error)
 	if err := create(dir); err != nil {
 		return err
 	}
-	h.editAside(func(logs []AsideLog) []AsideLog { return append(logs, AsideLog{id, dir}) })
+	added := h.describeAside(id, dir)
+	h.editAside(func(logs []AsideLog) []AsideLog { return append(logs, added) })
 	return h.o.FS.SyncDir(h.o.DataDir)
 }
 

@@ -103,10 +103,14 @@ func TestLogsOfAnUnseenPurgeAreSetAside(t *testing.T) {
 		f.produce(f.classic, "next")
 		f.wantRecords(f.classic, atOffsets(0, "purged", "next"))
 		f.awaitCopies("next", f.machines...)
+		f.must(containing(checked(f.machines[0].conditions())(f.world), "is undone, including classic/0"))
 		for _, m := range f.machines {
 			f.require(m.shows("logs-set-aside") && m.stores("second"), "%s has kept no copy", m.name)
 			f.equal(len(m.glob("*-0.before-*/h?")), 1)
 		}
+		f.must(f.machines[0].broker().Purge(f.ctx, "classic", broker.History{Gen: 1}))
+		f.sleep(lease)
+		f.require(containing(checked(f.machines[0].conditions())(f.world), "is undone") != nil, "the purge is still named")
 	})
 }
 

@@ -109,10 +109,15 @@ func (n Node) judgeDisk(l *list) {
 			", so no writes are acknowledged", recheck("repair the disk with the help of dmesg and SMART"))
 	}
 	if len(h.Aside) > 0 {
-		l.add(LogsSetAside, fmt.Sprintf("a rollback, a recovery or an accepted loss has set aside %s, which may "+
-			"have records that nothing else has, including %s", human.Count(len(h.Aside), "log"), h.Aside[0].Dir),
-			recheck("to keep a log's records, choose an unused topic name, copy the subdirectory h1 to DIR/TOPIC-0, and "+
-				"run `strandline import TOPIC --log-dir DIR --yes`; then remove each directory"))
+		cause := fmt.Sprintf("a rollback, a recovery or an accepted loss has set aside %s, which may have records that "+
+			"nothing else has, including %s", human.Count(len(h.Aside), "log"), h.Aside[0].Dir)
+		if purged := h.RevertedPurges; len(purged) > 0 {
+			cause += fmt.Sprintf("; the purge of %s is undone, including %s, so the purged records are served again",
+				human.Count(len(purged), "partition"), purged[0])
+		}
+		l.add(LogsSetAside, cause,
+			recheck("to keep a log's records, choose an unused topic name, copy the subdirectory h1, or a later one after "+
+				"a purge, to DIR/TOPIC-0, and run `strandline import TOPIC --log-dir DIR --yes`; then remove each directory"))
 	}
 	l.addEach(WritesDelayed, n.DelayedWrites, recheck("raise copy.workers or the bucket's rate limits, or grow the disk"))
 }
