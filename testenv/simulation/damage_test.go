@@ -10,7 +10,9 @@ import (
 	"testing"
 
 	admin "github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
+	owner "github.com/strandline-io/strandline/tiers/partition"
 )
 
 // shortenings shorten a segment of two equal batches, in the second batch or before it.
@@ -180,5 +182,24 @@ func TestVerifyChecksFollowers(t *testing.T) {
 		w.retry("an intact follower", intact)
 		w.stopNodes(b)
 		w.wantValues(p, "v 0", "v 1", large, large)
+	})
+}
+
+func TestAbsentDataDirectoryDamagesNoSegment(t *testing.T) {
+	singleNode.play(t, func(w *world) {
+		w.start()
+		m := w.machines[0]
+		p := w.createOn("t", settings{"remote.storage.enable": "false"}, m)
+		w.produce(p, "first")
+		w.must(w.awaitLeader(p).Roll(w.ctx))
+		w.stopNodes(m) // which closes the segment's file
+		w.startNodes(m)
+		leader := w.awaitLeader(p)
+		mountAgain := renameDataDirectory(w, m)
+		_, err := leader.Read(w.ctx, owner.ReadRequest{MaxBytes: 1, MinOne: true, CurrentEpoch: tiers.NoEpoch})
+		mountAgain()
+		w.rejected(err, "no such file")
+		w.equal(len(leader.Damage()), 0)
+		w.wantValues(p, "first")
 	})
 }

@@ -95,6 +95,12 @@ func (s *segment) checkMissing(from, end tiers.Offset) error {
 	return nil
 }
 
+// DiskGone reports whether the whole data directory is missing now, as after an unmount.
+func (s *Snapshot) DiskGone() bool {
+	_, err := s.fs.Stat(s.lockPath)
+	return s.lockPath != "" && isNotExist(err)
+}
+
 // Incomplete reports whether the segment that holds o has lost the offsets after its last batch.
 func (s *Snapshot) Incomplete(o tiers.Offset) bool {
 	i := s.floor(o)

@@ -54,7 +54,7 @@ func Open(o Options) (*Log, Recovery, error) {
 		return nil, Recovery{}, err
 	}
 	l := &Log{o: o, logDir: logDir{fs: o.FS, dir: genDir(o.Dir, o.Gen), place: o.Name.String(), now: o.Now, out: o.Log}}
-	l.precedence = &o.Disk.precedence
+	l.precedence, l.lockPath = &o.Disk.precedence, path.Join(o.Disk.dir, lockFile)
 	saved, err := o.Disk.attach(l)
 	if err != nil {
 		return nil, Recovery{}, err

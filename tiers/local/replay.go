@@ -24,6 +24,7 @@ type logDir struct {
 	out   hclog.Logger
 
 	precedence *precedence // of the disk
+	lockPath   string      // likewise
 }
 
 // snapshotPath returns the path of the producer snapshot at o.

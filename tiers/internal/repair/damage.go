@@ -226,10 +226,11 @@ func (l *Log) NoteRemoteRead(latest view.Source, p remoteindex.Piece, err error)
 	}
 }
 
-// NoteLocalFailure scans a segment after its first failed read, to find the affected offsets.
+// NoteLocalFailure scans a segment after its first failed read, to find the affected offsets. A missing data directory
+// shows nothing about them, and can return before the node has taken its partitions offline.
 func (l *Log) NoteLocalFailure(latest view.Source, v *view.View, from tiers.Offset) {
 	r := localRecords(v.Files, from, v.LocalLineage)
-	if l.hasLocal(r.offsets.From, r.offsets.To) {
+	if l.hasLocal(r.offsets.From, r.offsets.To) || v.Files.DiskGone() {
 		return
 	}
 	found, _, _ := r.inspect(context.Background()) // an error is part of the damage
