@@ -27,6 +27,8 @@ func (h *host) newSlot(t control.Topic, p control.Partition, c partition.Config)
 			LogStart: p.LogStart,
 			Seal:     p.Seal,
 
+			FirstEpoch: p.FirstEpoch,
+
 			Replication: partition.Replication{
 				Leader: p.Leader, Replicas: p.Replicas, InSync: p.InSync,
 				Eligible: p.Placement.Eligible, Adding: p.Adding(),

@@ -189,6 +189,24 @@ func TestRecoveryRepeatsNoPurgeOfAHistoryThatHasContinued(t *testing.T) {
 	}
 }
 
+// Only the other disks show that a copy of the same backup was promoted and continued before.
+func TestRepeatedPurgeKeepsACopyOfAHistoryThatHasContinued(t *testing.T) {
+	cluster.play(t, func(w *world) {
+		f, saved := w.purgeAfterCopies(nil, "first")
+		others, again := w.machines[1:], f.older.Clone()
+		w.applyRecover(w.newRecoverRun(losePurge["lost"](f, saved)))
+		w.own.setLost(false)
+		w.startInTurn(1, 2)
+		w.must(others[0].electIn("classic"))
+		w.produce(f.classic, "continued value")
+		w.crashNodes(others...)
+		losePurge["lost"](f, saved)
+		f.recoverAndStart(again)
+		w.wantValues(f.classic, "first")
+		w.require(others[0].stores("continued value") || others[1].stores("continued value"), "no copy is left")
+	})
+}
+
 func TestReturningDiskPurgesNothingThatAnotherHasWritten(t *testing.T) {
 	eachStorage(t, func(t *testing.T, configs settings) {
 		t.Helper()

@@ -110,23 +110,38 @@ const OlderControl = "the control plane is older than the records beside it. Bri
 const OutdatedControlPlane = "the control plane is older than the local log; restore its latest state, or stop the node and run " +
 	"`strandline rebuild --in-place` (without a bucket, `strandline serve --take-over`)"
 
-// yieldLater sets aside a directory with a later history, and starts an empty one. The checkpoints go first, because
-// their offsets are those of that history.
+// yieldLater sets aside a directory with a later history, if the caller allows that.
 func (p *opening) yieldLater(gen tiers.HistoryGen) error {
-	o := p.o
-	if o.SetAside == nil {
-		return later(o, gen)
+	if p.o.SetAside == nil {
+		return later(p.o, gen)
 	}
+	return p.setDirAside(gen, "set aside a log from after a purge that the control database lacks; it may have the only "+
+		"copy of its records, and the purged ones return")
+}
+
+// outlastedPurge reports whether an earlier history has a leader epoch that its purge should have prevented.
+func (p *opening) outlastedPurge(gen tiers.HistoryGen) bool {
+	if p.o.SetAside == nil || p.o.FirstEpoch <= 0 {
+		return false
+	}
+	b, _ := fsys.ReadFile(p.o.FS, path.Join(genDir(p.o.Dir, gen), epochFile)) // an interrupted purge may have removed it
+	epochs, _ := decodeEpochs(b)
+	return epochs.Last() >= p.o.FirstEpoch
+}
+
+// setDirAside starts an empty directory in place of one with another history. The checkpoints go first, because their
+// offsets are those of that history.
+func (p *opening) setDirAside(gen tiers.HistoryGen, message string) error {
+	o := p.o
 	_ = o.FS.Remove(p.dir) // only if it is empty, which must not pass for the log
 	err := o.Disk.lower(p.Log, diskEntry{}, func() error {
 		return o.SetAside(func(dir string) error { return o.FS.Rename(o.Dir, dir) })
 	})
 	if err != nil {
-		return tiers.E(tiers.StorageFailed, "set aside the log of a later history", o.Dir, "%w", err)
+		return tiers.E(tiers.StorageFailed, "set aside the log of another history", o.Dir, "%w", err)
 	}
 	p.saved, p.kept = diskEntry{id: p.saved.id, clean: tiers.NoOffset}, nil
-	o.Log.Error("set aside a log from after a purge that the control database lacks; it may have the only copy of its "+
-		"records, and the purged ones return", "history_gen", gen)
+	o.Log.Error(message, "history_gen", gen)
 	return fsys.MkdirAllSync(o.FS, p.dir, dirPerm)
 }
 
@@ -182,6 +197,11 @@ func (p *opening) purge() error {
 		return nil
 	}
 	slices.Sort(old)
+	last := old[len(old)-1]
+	if p.outlastedPurge(last) {
+		return p.setDirAside(last, "set aside a log that may have continued in place of a purge which a recovery has "+
+			"repeated; it may have the only copy of its records")
+	}
 	if err := p.keepProducers(old); err != nil {
 		return tiers.E(tiers.StorageFailed, "purge", p.o.Dir, "save the producer state from before the purge: %w", err)
 	}

@@ -204,7 +204,7 @@ func (s *state) openLocal(o *opening) error {
 	log, found, err := local.Open(local.Options{
 		FS: o.deps.FS, Dir: o.deps.Dir, ID: s.id.ID, Name: s.id.Name, Gen: s.id.Gen, Config: s.config.Local,
 		Disk: o.deps.Disk, Empty: start, Now: s.now, Log: s.log, OnlyCopyBelow: onlyCopy,
-		KeepEpochs: !s.id.alone() && !s.sealed(), SetAside: setAside,
+		KeepEpochs: !s.id.alone() && !s.sealed(), SetAside: setAside, FirstEpoch: s.id.FirstEpoch,
 
 		EarlierThan: func(first tiers.Offset, epoch tiers.LeaderEpoch) (tiers.Lineage, error) {
 			if rejected != nil { // by Hides, so the checkpoint must not be replaced

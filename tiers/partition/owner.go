@@ -119,6 +119,8 @@ type Identity struct {
 	LogStart tiers.Offset
 	// Seal is the state of the switch to object-first. An owner serves one phase.
 	Seal seal.State
+	// FirstEpoch is at most the leader epoch with which the history began. It is 0 if that is unknown.
+	FirstEpoch tiers.LeaderEpoch
 }
 
 // Fence is the fencing token that an owner sends with every control database change. It is checked in
