@@ -17,6 +17,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/recovery"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
+	"github.com/strandline-io/strandline/tiers/local"
 )
 
 // identityFile ties a data directory to one node of a cluster. docs/internals/format/checkpoints.md has the format.
@@ -80,6 +81,9 @@ func (n *Node) describeDisk(ctx context.Context) (cluster.Disk, error) {
 	}
 	disk.Dir = n.c.DataDir
 	disk.SetClaim = func(c *compare.Claim) error { return recovery.WriteHistory(n.d.FS, n.c.DataDir, c) }
+	disk.LastPurge = func(id tiers.PartitionID) (local.Purge, bool, error) {
+		return local.LastPurge(n.d.FS, broker.PartitionDir(n.c.DataDir, id))
+	}
 	disk.SetAside, disk.SetNewerAside = n.setReplicaAside, n.setNewerLogsAside
 	disk.Adopt = func(topics []control.Topic, outdated bool) error {
 		// From now on, the directories of unknown topics and unassigned partitions are deleted. These may predate a

@@ -15,6 +15,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/sqlite"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/promotion"
 	"github.com/strandline-io/strandline/gateway/internal/recovery"
 	"github.com/strandline-io/strandline/gateway/rebuild"
@@ -113,9 +114,6 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 		if o.Disk, err = recovery.Logs(base.FS, c.DataDir); err != nil {
 			return rep, err
 		}
-	} else if d.InPlace && c.DataDir != "" && d.survey != nil {
-		disk, _ := recovery.Logs(base.FS, c.DataDir) // the nodes set aside the logs of a purge that this misses
-		o.NodeLogs = disk.Logs
 	}
 	if d.InPlace && !d.Promote { // a backup is expected to be older
 		if err := previous.Compare(ctx, reader, &o); err != nil {
@@ -136,10 +134,15 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 			o.Survivor = previous.Survivor(ctx, d.KeepDatabase)
 		}
 	}
-	if o.Disk.Logs != nil || o.NodeLogs != nil {
-		if o.DiskSawAllStarts, err = recovery.SawAllStarts(ctx, base.FS, c.DataDir, reader, d.survey); err != nil {
+	var starts compare.Starts
+	if d.InPlace {
+		if starts, err = recovery.LastStarts(ctx, reader, d.survey); err != nil {
 			return rep, err
 		}
+	}
+	if o.Disk.Logs != nil {
+		own, _ := recovery.ReadHistory(base.FS, c.DataDir) // a corrupt file proves as little as a missing one
+		o.DiskSawAllStarts = own.Saw(starts)
 	}
 	switch {
 	case d.survey != nil:
@@ -171,7 +174,7 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 		})
 	}
 	if c.Control != "" {
-		return rebuildCluster(ctx, c, d.Store, b, o, rep)
+		return rebuildCluster(ctx, c, d.Store, b, o, rep, starts)
 	}
 	return rebuildNode(ctx, c, base, b, o)
 }
@@ -210,9 +213,10 @@ func rebuildNode(
 }
 
 // rebuildCluster restores the control database into an empty database: into, or c.Control if it is nil.
-// inspected is the report of the read-only pass.
+// inspected is the report of the read-only pass, and starts is as in cluster.Claim.Follows.
 func rebuildCluster(
 	ctx context.Context, c Config, into control.Store, b remote.Bucket, o rebuild.Options, inspected rebuild.Report,
+	starts compare.Starts,
 ) (rep rebuild.Report, err error) {
 	if into == nil {
 		if into, err = openPostgres(ctx, c, o.Now); err != nil {
@@ -231,7 +235,7 @@ func rebuildCluster(
 		}
 	}
 	o.Instance, o.KeepReplicas = "rebuild-"+uuid.NewString(), true
-	err = cluster.Bind(ctx, store, b, o.Instance, !o.InPlace, func() (err error) {
+	err = cluster.Bind(ctx, store, b, cluster.Claim{Replaces: o.Instance, Follows: starts}, !o.InPlace, func() (err error) {
 		if loader, ok := into.(transactionLoader); ok {
 			if err := replaceTransactions(ctx, loader, nil); err != nil {
 				return err

@@ -25,7 +25,8 @@ type ClusterStore interface {
 	// EditReplicas calls edit with the body of the cluster record and the listed topics that exist,
 	// or with all topics if ids is nil. In the same transaction, it stores the changes that edit
 	// makes to the fields that Partition.SameLeadership compares. edit may run more than once.
-	// The result is the last revision.
+	// The result is the last revision. If edit also raises Partition.Gen, the stores of this module save that
+	// partition's whole row, with the effects of Purge.
 	EditReplicas(ctx context.Context, s Session, ids []tiers.TopicID, edit func(cluster []byte, topics []Topic) error) (Rev, error)
 	// Changed returns a channel that is closed after the next change of a topic or of the cluster
 	// record. Notifications can be lost, so callers must also poll.

@@ -20,10 +20,7 @@ func (r *run) followPurge(t *control.Topic, p *control.Partition, found []*findi
 		}
 	}
 	id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
-	log, ofCluster := r.opts.NodeLogs[id]
-	if !ofCluster {
-		log = r.opts.Disk.Logs[id]
-	}
+	log := r.opts.Disk.Logs[id] // the nodes of a cluster repeat the purges on their own disks
 	if log.Epoch == tiers.NoEpoch { // it has had no record since the purge
 		log.Epoch = known + 1
 	}
@@ -32,12 +29,9 @@ func (r *run) followPurge(t *control.Topic, p *control.Partition, found []*findi
 		return
 	case log.History > gen && log.Epoch > known && r.opts.DiskSawAllStarts:
 		r.repeatPurge(t, p, log.History, "its log on this machine has")
-		p.FirstEpoch, p.Epoch = p.Epoch+1, log.Epoch
+		p.Epoch = log.Epoch
 		p.Seal, _ = p.Seal.AfterPurge(log.Epoch) // all object-first records have one epoch; a pending switch stays so
 		return
-	case log.History > gen && ofCluster:
-		r.report.Note("%s/%d was purged on this machine's disk, but the purged records return, because the cluster "+
-			"may have continued them without that disk; the node sets its log aside", t.Name, p.Index)
 	case log.History > gen:
 		r.report.purgedLogs = append(r.report.purgedLogs, id)
 	}
@@ -51,7 +45,7 @@ func (r *run) repeatPurge(t *control.Topic, p *control.Partition, gen tiers.Hist
 	r.report.doubt(OutdatedMetadata, "the metadata lacks a purge of %s-%d", t.Name, p.Index)
 	r.report.Note("%s/%d was purged after the last metadata backup: %s history generation %d, "+
 		"but the metadata journal has %d", t.Name, p.Index, evidence, gen, p.Gen)
-	p.Gen, p.LogStart = gen, 0
+	p.Gen, p.LogStart, p.FirstEpoch = gen, 0, p.Epoch+1
 	if r.report.purges == nil {
 		r.report.purges = map[tiers.PartitionID]tiers.HistoryGen{}
 	}

@@ -1,7 +1,7 @@
 package simulation
 
-// A purge that only the disks show is repeated by a recovery that sees one of them. Otherwise their logs are set aside
-// (N14).
+// A purge that only the disks show is repeated in a recovery, unless the stores have run on without it. Their logs are
+// then set aside (N14).
 
 import (
 	"fmt"
@@ -10,6 +10,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
@@ -74,12 +75,17 @@ func eachLostPurge(t *testing.T, size *deployment, test func(f *fork, backup *me
 	}
 }
 
-func TestRecoveryRepeatsThePurgeOnItsDisk(t *testing.T) {
+func TestRecoveryRepeatsAPurgeThatOnlyTheDisksShow(t *testing.T) {
 	eachSize(t, func(t *testing.T, size *deployment) {
 		t.Helper()
 		eachLostPurge(t, size, func(f *fork, backup *memory.Bucket) {
-			plan := f.applyRecover(recoverOn(f.machines[0], backup))
-			f.must(containing(plan.Notes, "its log on this machine has history generation 2"))
+			run := f.newRecoverRun(backup) // for a cluster, on a machine that is no node
+			if backup == nil {             // only a disk shows a rollback of both stores
+				run.on = f.machines[0]
+			}
+			plan := f.applyRecover(run)
+			note := map[bool]string{true: "has history generation 2", false: "the node repeats it"}[f.single()]
+			f.must(containing(plan.Notes, note))
 			f.equal(len(plan.Lost)+len(plan.Unconfirmed), 0)
 			f.own.setLost(false)
 			f.startNodes(f.machines...)
@@ -92,26 +98,147 @@ func TestRecoveryRepeatsThePurgeOnItsDisk(t *testing.T) {
 	})
 }
 
-func TestLogsOfAnUnseenPurgeAreSetAside(t *testing.T) {
-	eachLostPurge(t, cluster, func(f *fork, backup *memory.Bucket) {
-		if backup != nil {
-			f.applyRecover(f.newRecoverRun(backup)) // on a machine that is no node
-			f.own.setLost(false)
-		}
-		f.startNodes(f.machines...)
-		f.sleep(time.Minute) // for the elections
-		f.produce(f.classic, "next")
-		f.wantRecords(f.classic, atOffsets(0, "purged", "next"))
-		f.awaitCopies("next", f.machines...)
-		f.must(containing(checked(f.machines[0].conditions())(f.world), "is undone, including classic/0"))
-		for _, m := range f.machines {
-			f.require(m.shows("logs-set-aside") && m.stores("second"), "%s has kept no copy", m.name)
-			f.equal(len(m.glob("*-0.before-*/h?")), 1)
-		}
-		f.must(f.machines[0].broker().Purge(f.ctx, "classic", broker.History{Gen: 1}))
-		f.sleep(lease)
-		f.require(containing(checked(f.machines[0].conditions())(f.world), "is undone") != nil, "the purge is still named")
+// returnDisks gives some machines their disks from an earlier state.
+func (s stores) returnDisks(machines ...*machine) {
+	for _, m := range machines {
+		m.crash(func(*mem.FS) *mem.FS { return s.disks[m.id-1].KillCopy() })
+	}
+}
+
+// The disks have reached different states: before the purge, right after it, and with the later records.
+func TestNodesRepeatAPurgeInAnyOrder(t *testing.T) {
+	for _, order := range [][]int{{0, 1, 2}, {1, 0, 2}, {2, 1, 0}} {
+		t.Run(fmt.Sprint(order), func(t *testing.T) {
+			eachStorage(t, func(t *testing.T, configs settings) {
+				t.Helper()
+				cluster.play(t, func(w *world) {
+					f, saved := w.purgeAfterCopies(configs)
+					empty, first := w.stores().clone(), f.classic.row().FirstEpoch
+					w.startNodes(w.machines...)
+					w.produce(f.classic, "first", "second")
+					w.awaitCopies("second", w.machines...)
+					w.crashNodes(w.machines...)
+					saved.returnDisks(w.machines[0])
+					empty.returnDisks(w.machines[1])
+					w.applyRecover(w.newRecoverRun(losePurge["lost"](f, saved)))
+					w.own.setLost(false)
+					w.startInTurn(order...)
+					w.produce(f.classic, "next")
+					w.awaitInSync(f.classic, w.machines...)
+					for _, m := range w.machines {
+						w.elect(f.classic, m)
+						w.wantValues(f.classic, "first", "second", "next")
+						w.require(!m.shows("logs-set-aside") && !m.stores("purged"), "%s has kept a copy", m.name)
+					}
+					w.equal(f.classic.row().FirstEpoch, first) // a consumer commits the epochs of the records
+				})
+			})
+		})
+	}
+}
+
+func TestLogsOfAPurgeAreSetAsideAfterAMissedRollback(t *testing.T) {
+	eachStorage(t, func(t *testing.T, configs settings) {
+		t.Helper()
+		cluster.play(t, func(w *world) {
+			f, saved := w.purgeAfterCopies(configs, "first", "second")
+			losePurge["rolled back"](f, saved)
+			w.startNodes(w.machines...)
+			w.sleep(time.Minute) // for the elections
+			w.produce(f.classic, "next")
+			w.wantRecords(f.classic, atOffsets(0, "purged", "next"))
+			w.awaitCopies("next", w.machines...)
+			w.must(containing(checked(w.machines[0].conditions())(w), "is undone, including classic/0"))
+			for _, m := range w.machines {
+				w.require(m.shows("logs-set-aside") && m.stores("second"), "%s has kept no copy", m.name)
+				w.equal(len(m.glob("*-0.before-*/h?")), 1)
+			}
+			w.must(w.machines[0].broker().Purge(w.ctx, "classic", broker.History{Gen: 1}))
+			w.sleep(lease)
+			w.require(containing(checked(w.machines[0].conditions())(w), "is undone") != nil, "the purge is still named")
+		})
 	})
+}
+
+// continueWithoutPurge recovers a cluster in which only the first node has the purge, and elects another without it.
+func (w *world) continueWithoutPurge(configs settings) (*fork, stores) {
+	f, saved := w.purgeAfterCopies(configs, "first", "second")
+	saved.returnDisks(w.machines[1:]...)
+	saved.backup = f.older.Clone()
+	w.applyRecover(w.newRecoverRun(losePurge["lost"](f, saved)))
+	w.own.setLost(false)
+	w.startInTurn(1, 2)
+	w.must(w.machines[1].electIn("classic"))
+	w.produce(f.classic, "continued value")
+	return f, saved
+}
+
+func TestLateNodeRepeatsNoPurgeAfterTheElection(t *testing.T) {
+	for name, before := range map[string]func(*world){
+		"at once": func(*world) {},
+		"after a second recovery": func(w *world) {
+			w.stopNodes(w.machines[1:]...)
+			w.dropDatabase()
+			w.applyRecover(w.newRecoverRun(nil))
+			w.own.setLost(false)
+			w.startNodes(w.machines[1:]...)
+		},
+		"after a failed start and a second recovery": func(w *world) {
+			late, other := w.machines[0], w.machines[1]
+			w.stopNodes(w.machines[1:]...)
+			name := late.config().DataDir + "/claim-history" // a node records the starts before it opens its logs
+			w.must(fsys.WriteFileAtomic(late.currentDisk(), name, checked(fsys.ReadFile(other.currentDisk(), name))(w), 0o600))
+			w.dropDatabase()
+			w.applyRecover(w.newRecoverRun(nil))
+			w.own.setLost(false)
+			w.startNodes(w.machines[1:]...)
+		},
+		"after a recovery from lost disks": func(w *world) {
+			w.stopNodes(w.machines[1:]...)
+			w.wipeNodes(w.machines[1:]...)
+			w.startNodes(w.machines[1:]...)
+			w.stopNodes(w.machines[1:]...)
+			w.applyRecover(w.newRecoverRun(nil))
+			w.startNodes(w.machines[1:]...)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			eachStorage(t, func(t *testing.T, configs settings) {
+				t.Helper()
+				cluster.play(t, func(w *world) {
+					f, _ := w.continueWithoutPurge(configs)
+					w.uploadAll(f.classic, 2)
+					before(w)
+					w.startNodes(w.machines[0])
+					w.wantValues(f.classic, "purged", "continued value")
+					w.wantSetAside(w.machines[0], "second")
+				})
+			})
+		})
+	}
+}
+
+// The late disk has the same history generation as the cluster, from another purge.
+func TestLogOfAnotherPurgeIsSetAside(t *testing.T) {
+	for _, values := range [][]string{nil, {"one"}, {"one", "two", "three"}} {
+		t.Run(fmt.Sprint(len(values)), func(t *testing.T) {
+			eachStorage(t, func(t *testing.T, configs settings) {
+				t.Helper()
+				cluster.play(t, func(w *world) {
+					f, _ := w.continueWithoutPurge(configs)
+					late := w.machines[0]
+					w.must(w.machines[1].broker().PurgeAcceptingLoss(w.ctx, "classic", broker.History{Gen: 1}))
+					w.produce(f.classic, values...)
+					w.startNodes(late)
+					w.awaitInSync(f.classic, w.machines...)
+					w.elect(f.classic, late)
+					w.produce(f.classic, "next")
+					w.wantValues(f.classic, append(values, "next")...)
+					w.wantSetAside(late, "second")
+				})
+			})
+		})
+	}
 }
 
 func TestRecoveryRepeatsAPurgeWithoutLaterRecords(t *testing.T) {
@@ -178,7 +305,7 @@ func TestRecoveryRepeatsNoPurgeOfAHistoryThatHasContinued(t *testing.T) {
 				if losesBucket {
 					w.bucket, run.backup = memory.New(), backup
 				}
-				w.must(containing(w.applyRecover(run).Notes, "classic/0 was purged on this machine's disk"))
+				w.applyRecover(run)
 				w.own.setLost(false)
 				w.forgetClaim(late) // it is otherwise refused, as the original of restored stores
 				w.startNodes(w.machines...)
@@ -192,17 +319,12 @@ func TestRecoveryRepeatsNoPurgeOfAHistoryThatHasContinued(t *testing.T) {
 // Only the other disks show that a copy of the same backup was promoted and continued before.
 func TestRepeatedPurgeKeepsACopyOfAHistoryThatHasContinued(t *testing.T) {
 	cluster.play(t, func(w *world) {
-		f, saved := w.purgeAfterCopies(nil, "first")
-		others, again := w.machines[1:], f.older.Clone()
-		w.applyRecover(w.newRecoverRun(losePurge["lost"](f, saved)))
-		w.own.setLost(false)
-		w.startInTurn(1, 2)
-		w.must(others[0].electIn("classic"))
-		w.produce(f.classic, "continued value")
+		f, saved := w.continueWithoutPurge(nil)
+		others := w.machines[1:]
 		w.crashNodes(others...)
 		losePurge["lost"](f, saved)
-		f.recoverAndStart(again)
-		w.wantValues(f.classic, "first")
+		f.recoverAndStart(saved.backup)
+		w.wantValues(f.classic, "first", "second")
 		w.require(others[0].stores("continued value") || others[1].stores("continued value"), "no copy is left")
 	})
 }

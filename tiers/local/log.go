@@ -70,7 +70,8 @@ type Options struct {
 	// SetAside calls move with an unused name for Dir, if that has a later history than Gen. If it is nil, Open fails.
 	SetAside func(move func(dir string) error) error
 	// FirstEpoch, unless it is 0, is at most the epoch of the purge that began Gen. An earlier history that has reached
-	// it may have continued in place of that purge, and so is passed to SetAside instead of being deleted.
+	// it may have continued in place of that purge, and so is passed to SetAside instead of being deleted. So is a log
+	// of Gen that ends before it.
 	FirstEpoch tiers.LeaderEpoch
 }
 

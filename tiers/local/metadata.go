@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
@@ -18,11 +19,16 @@ import (
 type metadata struct {
 	topic tiers.TopicID
 	gen   tiers.HistoryGen
-	index int32 // partition index, or -1 if the file has none, as in Kafka's format
+	index int32             // partition index, or -1 if the file has none, as in Kafka's format
+	first tiers.LeaderEpoch // Options.FirstEpoch, if a purge has begun the history; otherwise 0
 }
 
 func (m metadata) encode() []byte {
-	return fmt.Appendf(nil, "version: 0\ntopic_id: %s\nhistory_gen: %d\npartition: %d\n", m.topic, m.gen, m.index)
+	b := fmt.Appendf(nil, "version: 0\ntopic_id: %s\nhistory_gen: %d\npartition: %d\n", m.topic, m.gen, m.index)
+	if m.first > 0 {
+		b = fmt.Appendf(b, "first_epoch: %d\n", m.first)
+	}
+	return b
 }
 
 func decodeMetadata(b []byte) (m metadata, err error) {
@@ -43,6 +49,10 @@ func decodeMetadata(b []byte) (m metadata, err error) {
 			var n int64
 			n, err = strconv.ParseInt(value, 10, 32)
 			m.index = int32(n)
+		case "first_epoch":
+			var n int64
+			n, err = strconv.ParseInt(value, 10, 32)
+			m.first = tiers.LeaderEpoch(max(n, 0))
 		}
 		if err != nil {
 			return metadata{}, err
@@ -65,7 +75,10 @@ func decodeMetadata(b []byte) (m metadata, err error) {
 // the partition.
 func (p *opening) claimDir() error {
 	name, o := path.Join(p.o.Dir, metadataFile), p.o
-	want := metadata{o.ID.Topic, o.Gen, o.ID.Index}
+	want := metadata{topic: o.ID.Topic, gen: o.Gen, index: o.ID.Index}
+	if o.Gen > 1 {
+		want.first = o.FirstEpoch
+	}
 	b, err := fsys.ReadFile(o.FS, name)
 	if err != nil && !isNotExist(err) {
 		return tiers.E(tiers.StorageFailed, "read", name, "%w", err)
@@ -75,8 +88,15 @@ func (p *opening) claimDir() error {
 		switch {
 		case derr != nil:
 			o.Log.Warn("partition metadata is corrupt; rewriting it", "file", name, "err", derr)
-		case have == want:
-			return nil
+		case have.topic == want.topic && have.gen == want.gen && have.index == want.index:
+			other, err := p.ofOtherPurge(have)
+			if err != nil || !other {
+				return err
+			}
+			if err := p.setDirAside(have.gen, "set aside a log from after a purge that the control database has "+
+				"replaced with another; it may have the only copy of its records"); err != nil {
+				return err
+			}
 		case have.topic != want.topic:
 			return tiers.E(tiers.InconsistentTopicID, "open log", o.Dir, "the directory belongs to topic id %s, not %s: move it out of the data directory", have.topic, want.topic)
 		case have.index >= 0 && have.index != want.index:
@@ -119,14 +139,23 @@ func (p *opening) yieldLater(gen tiers.HistoryGen) error {
 		"copy of its records, and the purged ones return")
 }
 
-// outlastedPurge reports whether an earlier history has a leader epoch that its purge should have prevented.
-func (p *opening) outlastedPurge(gen tiers.HistoryGen) bool {
-	if p.o.SetAside == nil || p.o.FirstEpoch <= 0 {
-		return false
+// ofOtherPurge reports whether a log of the current generation ends before that has begun. Its own purge was then lost,
+// and the partition has been purged again.
+func (p *opening) ofOtherPurge(m metadata) (bool, error) {
+	if p.o.SetAside == nil || m.first == 0 || m.first >= p.o.FirstEpoch {
+		return false, nil
 	}
-	b, _ := fsys.ReadFile(p.o.FS, path.Join(genDir(p.o.Dir, gen), epochFile)) // an interrupted purge may have removed it
-	epochs, _ := decodeEpochs(b)
-	return epochs.Last() >= p.o.FirstEpoch
+	last, _, err := lastEpoch(p.o.FS, p.dir)
+	return last < p.o.FirstEpoch, err
+}
+
+// outlastedPurge reports whether an earlier history may have a leader epoch that its purge should have prevented.
+func (p *opening) outlastedPurge(gen tiers.HistoryGen) (bool, error) {
+	if p.o.SetAside == nil || p.o.FirstEpoch <= 0 {
+		return false, nil
+	}
+	last, corrupt, err := lastEpoch(p.o.FS, genDir(p.o.Dir, gen))
+	return corrupt || last >= p.o.FirstEpoch, err
 }
 
 // setDirAside starts an empty directory in place of one with another history. The checkpoints go first, because their
@@ -168,12 +197,53 @@ func Newest(files fsys.FS, dir string) (gen tiers.HistoryGen, epoch tiers.Leader
 			gen = max(gen, g)
 		}
 	}
-	b, err := fsys.ReadFile(files, path.Join(genDir(dir, gen), epochFile))
-	if err != nil && !isNotExist(err) {
-		return gen, tiers.NoEpoch, err
+	epoch, _, err = lastEpoch(files, genDir(dir, gen))
+	return gen, epoch, err
+}
+
+// lastEpoch returns the last leader epoch in the directory of a history, or NoEpoch. Of a corrupt file, it uses the
+// valid prefix. An interrupted purge may have removed the file.
+func lastEpoch(files fsys.FS, dir string) (_ tiers.LeaderEpoch, corrupt bool, _ error) {
+	name := path.Join(dir, epochFile)
+	b, err := fsys.ReadFile(files, name)
+	if isNotExist(err) {
+		return tiers.NoEpoch, false, nil
 	}
-	l, _ := decodeEpochs(b) // use the valid prefix of a corrupt file
-	return gen, l.Last(), nil
+	if err != nil {
+		return tiers.NoEpoch, false, tiers.E(tiers.StorageFailed, "read", name, "%w", err)
+	}
+	l, invalid := decodeEpochs(b)
+	return l.Last(), invalid != nil, nil
+}
+
+// Purge is what a partition's directory shows of its last purge.
+type Purge struct {
+	Gen   tiers.HistoryGen
+	First tiers.LeaderEpoch // Options.FirstEpoch
+	Last  tiers.LeaderEpoch // the last one in the log, or First
+	At    time.Time         // when the directory began the history, or later if it has been copied
+}
+
+// LastPurge returns false if a directory shows no purge. Releases up to 0.6.0 record too little of one.
+func LastPurge(files fsys.FS, dir string) (_ Purge, ok bool, _ error) {
+	name := path.Join(dir, metadataFile)
+	b, err := fsys.ReadFile(files, name)
+	if isNotExist(err) {
+		return Purge{}, false, nil
+	}
+	if err != nil {
+		return Purge{}, false, err
+	}
+	m, corrupt := decodeMetadata(b)
+	if corrupt != nil || m.first == 0 {
+		return Purge{}, false, nil //nolint:nilerr // Open sets the log aside if its history is unknown
+	}
+	info, err := files.Stat(name)
+	if err != nil {
+		return Purge{}, false, err
+	}
+	last, _, err := lastEpoch(files, genDir(dir, m.gen))
+	return Purge{m.gen, m.first, max(m.first, last), info.ModTime()}, err == nil, err
 }
 
 // purge deletes the files of earlier histories. It lowers the checkpoints first (C4), so that after
@@ -198,7 +268,11 @@ func (p *opening) purge() error {
 	}
 	slices.Sort(old)
 	last := old[len(old)-1]
-	if p.outlastedPurge(last) {
+	outlasted, err := p.outlastedPurge(last)
+	if err != nil {
+		return err
+	}
+	if outlasted {
 		return p.setDirAside(last, "set aside a log that may have continued in place of a purge which a recovery has "+
 			"repeated; it may have the only copy of its records")
 	}

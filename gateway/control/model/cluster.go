@@ -58,6 +58,7 @@ func (s *Store) editReplicas(ids []tiers.TopicID, edit func([]control.Topic) err
 	topics := slices.SortedFunc(maps.Values(s.topics), byID)
 	topics = slices.DeleteFunc(topics, func(t control.Topic) bool { return ids != nil && !slices.Contains(ids, t.ID) })
 	return control.EditReplicas(topics, edit, func(t control.Topic, _ []control.Partition) error {
+		s.endHistories(t)
 		s.changed(t)
 		return nil
 	})

@@ -182,18 +182,23 @@ func (s *Store) Purge(ctx context.Context, ses control.Session, id tiers.TopicID
 		if err != nil {
 			return false, err
 		}
-		gone := func(p tiers.PartitionID, gen tiers.HistoryGen) bool {
-			return p.Topic == id && slices.Contains(changed, p.Index) && gen < t.Partitions[p.Index].Gen
-		}
-		maps.DeleteFunc(s.offsets, func(k offsetKey, _ control.OffsetCommit) bool { return gone(k.partition, k.gen) })
-		for sid, r := range s.segments {
-			if gone(r.Partition, r.Gen) {
-				r.State = tiers.DeleteStarted
-				s.segments[sid] = r
-			}
-		}
+		s.endHistories(*t)
 		return len(changed) > 0, nil
 	})
+}
+
+// endHistories ends the segments and committed offsets that the purges of t have left behind.
+func (s *Store) endHistories(t control.Topic) {
+	gone := func(p tiers.PartitionID, gen tiers.HistoryGen) bool {
+		return p.Topic == t.ID && int(p.Index) < len(t.Partitions) && gen < t.Partitions[p.Index].Gen
+	}
+	maps.DeleteFunc(s.offsets, func(k offsetKey, _ control.OffsetCommit) bool { return gone(k.partition, k.gen) })
+	for id, r := range s.segments {
+		if gone(r.Partition, r.Gen) {
+			r.State = tiers.DeleteStarted
+			s.segments[id] = r
+		}
+	}
 }
 
 // Topics returns all topics, sorted by name.

@@ -10,6 +10,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/stale"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/local"
 )
 
 // Disk describes the data directory with which a node joins.
@@ -27,6 +28,8 @@ type Disk struct {
 	SetStamp func(int64, Witness) error // stores them durably in the directory
 	// SetAside renames a replica's directory, if there is one, so that the replica is copied again.
 	SetAside func(tiers.PartitionID) error
+	// LastPurge is local.LastPurge of a replica's directory, and may be nil.
+	LastPurge func(tiers.PartitionID) (local.Purge, bool, error)
 	// SetNewerAside renames the directories that the node would delete although their leader epochs are later than the
 	// database's, less the skipped ones. It precedes the Witness that covers those gaps, and may be nil.
 	SetNewerAside func(ctx context.Context, skipped tiers.LeaderEpoch) error
@@ -186,6 +189,9 @@ func (m *Member) register(ctx context.Context, disk Disk) error {
 		n.Renewed, n.Lease, n.Confirmed = s.record.Now, m.o.Lease, s.Verified
 		n.Bucket, n.Unchecked = stale.Location(m.o.Bucket), m.o.Unchecked
 		s.setStatus(n, Offline)
+		if len(m.o.Awaited) > 0 { // see awaitReplicas
+			s.Claim.Follows = nil
+		}
 		return nil
 	})
 	return err
@@ -205,6 +211,9 @@ func (m *Member) openSession(ctx context.Context, disk Disk) (err error) {
 		return err
 	}
 	if err := m.awaitHeartbeats(ctx, func(n Node) bool { return n.Status == Online }); err != nil {
+		return err
+	}
+	if err := m.repeatPurges(ctx, disk); err != nil {
 		return err
 	}
 	diskLost := !disk.isCurrent(&previous) && (previous.Disk != "" || !disk.Known && !m.State().EmptyDisks)

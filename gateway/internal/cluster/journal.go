@@ -19,13 +19,13 @@ import (
 )
 
 // Bind calls fill to load an empty database, and then takes the claim on the bucket for it.
-// replaces is the instance that holds the claim. emptyDisks means that the nodes have no data.
-func Bind(ctx context.Context, store Store, b remote.Bucket, replaces string, emptyDisks bool, fill func() error) error {
+// claim has only Replaces and Follows. emptyDisks means that the nodes have no data.
+func Bind(ctx context.Context, store Store, b remote.Bucket, claim Claim, emptyDisks bool, fill func() error) error {
 	_, err := update(ctx, store, func(s *State) error {
 		if len(s.Nodes) > 0 || s.Claim.Generation > 0 || s.record.Rev > 0 {
 			return tiers.E(tiers.Conflict, "load control database", "", "the database already holds a cluster: use an empty database, or another schema with search_path=NAME in the URL")
 		}
-		s.Claim, s.EmptyDisks = Claim{Replaces: replaces}, emptyDisks
+		s.Claim, s.EmptyDisks = claim, emptyDisks
 		return nil
 	})
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/pause"
@@ -56,6 +57,9 @@ type Claim struct {
 	History string `json:"history,omitempty"`
 	// Ran is compare.Progress.Ran, by the database's clock. Release 0.6.0 drops it too.
 	Ran int64 `json:"ran,omitempty"`
+	// Follows has the last starts of the stores from which a rebuild in place has made the database. It is dropped once
+	// a partition that has had a leader since can be marked as rebuilt again.
+	Follows compare.Starts `json:"follows,omitempty"`
 }
 
 // Status is the lifecycle state of a node.

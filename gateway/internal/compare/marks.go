@@ -175,17 +175,29 @@ func (all Marks) lastIn(other Marks) int {
 	return -1
 }
 
-// SawLastStartOf reports whether c, which may be nil, is certain to have the mark of another claim's last start. The
-// marks of the rebuilds that have followed it do not count, because one that is interrupted is repeated.
-func (c *Claim) SawLastStartOf(other *Claim) bool {
-	marks := other.Marks.list
-	for _, h := range slices.Backward(other.Earlier) {
+// Starts has the time of the last start of each of some stores, in Unix milliseconds, or 0 where that is unknown.
+type Starts []int64
+
+// LastStart returns an entry of Starts. The marks of the rebuilds that have followed that start do not count, because
+// one that is interrupted is repeated.
+func (c *Claim) LastStart() int64 {
+	marks := c.Marks.list
+	for _, h := range slices.Backward(c.Earlier) {
 		if h.Reached == (Progress{}) || len(marks) == 0 || marks[len(marks)-1].began.Ran > 0 { // a start followed h
 			break
 		}
 		marks = marks[:len(marks)-1]
 	}
-	return c != nil && len(marks) > 0 && slices.ContainsFunc(c.Marks.list, marks[len(marks)-1].endsWith)
+	if len(marks) == 0 {
+		return 0
+	}
+	return marks[len(marks)-1].last
+}
+
+// Saw reports whether c, which may be nil, is certain to have the marks of all of some starts. It is false for none.
+func (c *Claim) Saw(starts Starts) bool {
+	unseen := func(at int64) bool { return !slices.ContainsFunc(c.Marks.list, mark{last: at}.endsWith) }
+	return c != nil && len(starts) > 0 && !slices.ContainsFunc(starts, unseen)
 }
 
 // beginAfter reports whether both lists have marks, and these are all later than the other's.

@@ -81,8 +81,10 @@ const (
 	unseenDisksNote = "this command cannot see the disks of other machines; if several are lost or outdated, run it " +
 		"on one of those nodes with its configuration and its data directory, even an empty one, " +
 		"or start them and follow `strandline status`"
-	laterLogsNote = "a node sets aside the log of any topic, partition or purge that is newer than the recovered " +
-		"database; `strandline status` then shows how to import its records"
+	laterLogsNote = "a node sets aside the log of any topic or partition that is newer than the recovered database; " +
+		"`strandline status` then shows how to import its records"
+	laterPurgesNote = "if a node's disk shows a later purge, the node repeats it, and that partition then has only the " +
+		"records that followed it"
 	laterLeadersNote = "if a disk has a later leader's records at offsets of a classic partition that the bucket has " +
 		"too, as after an unclean election, they replace the bucket's; a node sets aside the records that a recovery " +
 		"without its disk has replaced, and refuses to start if it has run on an older backup or copy"
@@ -103,7 +105,7 @@ func (s *Survey) addLostTails(p *Plan) {
 // addLaterLogs names the logs that a rebuild sets aside.
 func (s *Survey) addLaterLogs(p *Plan, rep *rebuild.Report) {
 	if s.Shared {
-		p.Notes = append(p.Notes, laterLogsNote, laterLeadersNote)
+		p.Notes = append(p.Notes, laterLogsNote, laterPurgesNote, laterLeadersNote)
 		return
 	}
 	restored, deleted := map[tiers.PartitionID]bool{}, map[tiers.TopicID]bool{}

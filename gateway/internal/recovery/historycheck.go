@@ -105,25 +105,21 @@ func (c HistoryCheck) Run(ctx context.Context, found rebuild.History) (logs rebu
 	return logs, nil
 }
 
-// SawAllStarts reports whether a data directory knows the last start of a source, and that of the database of a
-// survey, which may be nil. A lost or corrupt record of the starts proves nothing.
-func SawAllStarts(ctx context.Context, files fsys.FS, dir string, source remote.Bucket, s *Survey) (bool, error) {
+// LastStarts returns the last start of a source, and that of the database of a survey, which may be nil. A corrupt
+// claim yields none.
+func LastStarts(ctx context.Context, source remote.Bucket, s *Survey) (compare.Starts, error) {
 	held, _, err := control.ReadClaim(ctx, source)
 	if tiers.KindOf(err) == tiers.CorruptMessage {
-		return false, nil
+		return nil, nil
 	}
 	if err != nil {
-		return false, unreachable(source.String(), err)
+		return nil, unreachable(source.String(), err)
 	}
-	own, _ := ReadHistory(files, dir)
-	if !own.SawLastStartOf(held.History()) {
-		return false, nil
+	starts := compare.Starts{held.History().LastStart()}
+	if s != nil && s.RememberedClaim() != nil {
+		starts = append(starts, s.RememberedClaim().LastStart())
 	}
-	if s == nil {
-		return true, nil
-	}
-	database := s.RememberedClaim()
-	return database == nil || own.SawLastStartOf(database), nil
+	return starts, nil
 }
 
 // The marks miss what a directory has written in its last seconds before a crash.

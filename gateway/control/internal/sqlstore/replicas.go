@@ -38,9 +38,17 @@ func editReplicas(tx txn, topics []control.Topic, edit func([]control.Topic) err
 	if err != nil {
 		return 0, err
 	}
+	before := make(map[tiers.TopicID][]control.Partition, len(topics))
+	for _, t := range topics {
+		before[t.ID] = t.Partitions
+	}
 	err = control.EditReplicas(topics, edit, func(t control.Topic, changed []control.Partition) error {
 		for _, p := range changed {
-			if err := savePartition(tx, t.ID, p); err != nil {
+			err := savePartition(tx, t.ID, p)
+			if err == nil && p.Gen > before[t.ID][p.Index].Gen {
+				err = savePurge(tx, t.ID, p)
+			}
+			if err != nil {
 				return err
 			}
 		}

@@ -317,20 +317,26 @@ func (s *Store) Purge(ctx context.Context, ses control.Session, id tiers.TopicID
 			return false, err
 		}
 		for _, i := range changed {
-			p := t.Partitions[i]
-			at := []any{id[:], int64(i), int64(p.Gen)}
-			for _, err := range []error{
-				tx.Exec("UPDATE partitions SET gen = $3, epoch = $4, first_epoch = $5, seal = $6, log_start = 0 WHERE topic = $1 AND idx = $2", append(at, int64(p.Epoch), int64(p.FirstEpoch), encodeSeal(p.Seal))...),
-				tx.Exec("UPDATE segments SET doomed = 1, state = $4 WHERE topic = $1 AND idx = $2 AND gen < $3", append(at, int64(tiers.DeleteStarted))...),
-				tx.Exec("DELETE FROM offsets WHERE topic = $1 AND idx = $2 AND gen < $3", at...),
-			} {
-				if err != nil {
-					return false, err
-				}
+			if err := savePurge(tx, id, t.Partitions[i]); err != nil {
+				return false, err
 			}
 		}
 		return len(changed) > 0, nil
 	})
+}
+
+// savePurge stores the new history of p, and ends the segments and committed offsets of the earlier ones.
+func savePurge(tx txn, id tiers.TopicID, p control.Partition) error {
+	const (
+		begin = "UPDATE partitions SET gen = $3, epoch = $4, first_epoch = $5, seal = $6, log_start = 0 WHERE topic = $1 AND idx = $2"
+		doom  = "UPDATE segments SET doomed = 1, state = $4 WHERE topic = $1 AND idx = $2 AND gen < $3"
+	)
+	at := []any{id[:], int64(p.Index), int64(p.Gen)}
+	return cmp.Or(
+		tx.Exec(begin, append(at, int64(p.Epoch), int64(p.FirstEpoch), encodeSeal(p.Seal))...),
+		tx.Exec(doom, append(at, int64(tiers.DeleteStarted))...),
+		tx.Exec("DELETE FROM offsets WHERE topic = $1 AND idx = $2 AND gen < $3", at...),
+	)
 }
 
 // Topics returns all topics sorted by name.
