@@ -207,7 +207,8 @@ func rebuildNode(
 		}
 	}
 	if o.InPlace {
-		return recovery.InPlace{FS: base.FS, Dir: c.DataDir, Now: base.Now, TakeOver: base.TakeOver}.Rebuild(ctx, b, o)
+		dir := recovery.InPlace{FS: base.FS, Dir: c.DataDir, Now: base.Now, TakeOver: base.TakeOver, Forget: disk.Forget}
+		return dir.Rebuild(ctx, b, o)
 	}
 	return rebuildEmpty(ctx, b, base, c, disk, o)
 }

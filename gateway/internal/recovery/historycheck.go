@@ -95,6 +95,9 @@ func (c HistoryCheck) Run(ctx context.Context, found rebuild.History) (logs rebu
 		if unseenStart && !slices.Contains(logs.Replaced, id) {
 			logs.Replaced = append(logs.Replaced, id)
 		}
+		if slices.Contains(logs.Replaced, id) {
+			logs.Purged = append(logs.Purged, id)
+		}
 	}
 	if unseenStart || own == nil || found.Claim == nil {
 		logs.Doubted = c.objectFirstLogs(found.Report)

@@ -39,6 +39,8 @@ type InPlace struct {
 	Now func() time.Time
 	// TakeOver allows the rebuild without proof that the directory was the last to use the bucket.
 	TakeOver bool
+	// Forget removes the checkpoints of logs.
+	Forget func(...tiers.PartitionID) error
 }
 
 // Rebuild rebuilds the control database from b, and installs it.
@@ -110,6 +112,11 @@ func (d InPlace) markSuspects(logs rebuild.SuspectLogs, disk compare.Store, suff
 		// A directory without a history has no records.
 		if err := partition.DoubtLog(d.FS, dir, disk.Logs[id].History); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return tiers.E(tiers.StorageFailed, "rebuild", dir, "%w", err)
+		}
+	}
+	if len(logs.Purged) > 0 { // the checkpoints of the other logs keep their offsets from being assigned again
+		if err := d.Forget(logs.Purged...); err != nil {
+			return tiers.E(tiers.StorageFailed, "rebuild", d.Dir, "%w", err)
 		}
 	}
 	for _, id := range logs.Replaced {
