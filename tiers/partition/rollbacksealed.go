@@ -102,8 +102,9 @@ func (s *state) checkClassicEnd(o opening, agreed tiers.Offset) (_ tiers.Offset,
 		return agreed, true, nil
 	case askLeader: // it may have the only copy, but an open log could be elected or evicted without proof
 		return 0, false, tiers.E(tiers.TimedOut, "", "", "the local log may be from before a rollback, and "+
-			"awaits its comparison with the leader's on node %d: %w; bring that replica back, or else run `strandline topic "+
-			"switch TOPIC --force-phase2 --partition %d --accept-loss`, which sets this log aside",
+			"awaits its comparison with the leader's on node %d: %w; start that node, or follow `strandline status` if "+
+			"its replica is offline; only if that replica is lost, run `strandline topic switch TOPIC --force-phase2 "+
+			"--partition %d --accept-loss`, which sets this log aside",
 			s.id.Leader, err, s.id.ID.Index)
 	case s.id.Leader >= 0:
 		return 0, false, tiers.E(tiers.Other, "", "", "compare the local log with the bucket: %w", err)

@@ -127,7 +127,9 @@ func tierSettings(bucket bool) []TopicSetting {
 				}
 			}),
 		boolean("remote.log.copy.disable", "", "false",
-			"Whether uploads are paused (KIP-950). Remote segments stay readable until they expire. Other records stay on local disk, and local.retention.* is ignored.",
+			"Whether uploads are paused (KIP-950). Remote segments stay readable until they expire. Other records "+
+				"stay on local disk, and local.retention.* is ignored. "+
+				"Only object-first records that the bucket has lost override the pause.",
 			func(c *partition.Config, on bool) { c.Retention.CopyPaused = on }),
 		boolean("remote.log.delete.on.disable", "", "false",
 			"Whether remote.storage.enable=false deletes the remote segments (KIP-950). The log then starts at its first local record.",
