@@ -81,8 +81,9 @@ func (n *Node) describeDisk(ctx context.Context) (cluster.Disk, error) {
 	}
 	disk.Dir = n.c.DataDir
 	disk.SetClaim = func(c *compare.Claim) error { return recovery.WriteHistory(n.d.FS, n.c.DataDir, c) }
-	disk.LastPurge = func(id tiers.PartitionID) (local.Purge, bool, error) {
-		return local.LastPurge(n.d.FS, broker.PartitionDir(n.c.DataDir, id))
+	disk.LastPurge = func(id tiers.PartitionID) (cluster.Purge, bool, error) {
+		purge, ok, err := local.LastPurge(n.d.FS, broker.PartitionDir(n.c.DataDir, id))
+		return cluster.Purge(purge), ok, err
 	}
 	disk.SetAside, disk.SetNewerAside = n.setReplicaAside, n.setNewerLogsAside
 	disk.Adopt = func(topics []control.Topic, outdated bool) error {

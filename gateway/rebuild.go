@@ -236,7 +236,8 @@ func rebuildCluster(
 		}
 	}
 	o.Instance, o.KeepReplicas = "rebuild-"+uuid.NewString(), true
-	err = cluster.Bind(ctx, store, b, cluster.Claim{Replaces: o.Instance, Follows: starts}, !o.InPlace, func() (err error) {
+	claim := cluster.Claim{Replaces: o.Instance, Follows: starts}
+	err = cluster.Bind(ctx, store, b, claim, !o.InPlace, func() (err error) {
 		if loader, ok := into.(transactionLoader); ok {
 			if err := replaceTransactions(ctx, loader, nil); err != nil {
 				return err

@@ -20,7 +20,7 @@ func (r *run) followPurge(t *control.Topic, p *control.Partition, found []*findi
 		}
 	}
 	id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
-	log := r.opts.Disk.Logs[id] // the nodes of a cluster repeat the purges on their own disks
+	log := r.opts.Disk.Logs[id]     // the nodes of a cluster repeat the purges on their own disks
 	if log.Epoch == tiers.NoEpoch { // it has had no record since the purge
 		log.Epoch = known + 1
 	}

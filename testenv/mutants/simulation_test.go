@@ -57,6 +57,7 @@ var toldOfLoss = []string{
 	"take-over-of-a-single-node-is-not-checked",
 	"N12-first-replica-is-elected",
 	"N12-reopen-goes-to-an-offline-leader",
+	"N14-a-node-repeats-no-purge",
 }
 
 // TestSimulationKillsWithLossStories is TestSimulationKills for the random loss stories.

@@ -173,42 +173,61 @@ func (w *world) continueWithoutPurge(configs settings) (*fork, stores) {
 	return f, saved
 }
 
+// recoverAgain rebuilds the database, from a backup if one is given, and starts all nodes but the first.
+func (w *world) recoverAgain(backup *memory.Bucket) {
+	w.stopNodes(w.machines[1:]...)
+	if backup == nil {
+		w.dropDatabase()
+	} else {
+		w.bucket = memory.New()
+	}
+	w.applyRecover(w.newRecoverRun(backup))
+	w.own.setLost(false)
+	w.startNodes(w.machines[1:]...)
+}
+
+// copyFile gives a file the content that another has, and the current time.
+func copyFile(from, to *machine, name string) {
+	content := checked(fsys.ReadFile(from.currentDisk(), name))(to.w)
+	to.w.must(fsys.WriteFileAtomic(to.currentDisk(), name, content, 0o600))
+}
+
 func TestLateNodeRepeatsNoPurgeAfterTheElection(t *testing.T) {
-	for name, before := range map[string]func(*world){
-		"at once": func(*world) {},
-		"after a second recovery": func(w *world) {
-			w.stopNodes(w.machines[1:]...)
-			w.dropDatabase()
-			w.applyRecover(w.newRecoverRun(nil))
-			w.own.setLost(false)
-			w.startNodes(w.machines[1:]...)
+	// The time of the purge proves nothing if the directory has been copied since.
+	copyLog := func(m *machine) { copyFile(m, m, m.glob("*-0/partition.metadata")[0]) }
+	for name, before := range map[string]func(w *world, backup *memory.Bucket){
+		"at once": func(*world, *memory.Bucket) {},
+		"after a second recovery": func(w *world, _ *memory.Bucket) {
+			w.recoverAgain(nil)
+			copyLog(w.machines[0])
 		},
-		"after a failed start and a second recovery": func(w *world) {
-			late, other := w.machines[0], w.machines[1]
-			w.stopNodes(w.machines[1:]...)
-			name := late.config().DataDir + "/claim-history" // a node records the starts before it opens its logs
-			w.must(fsys.WriteFileAtomic(late.currentDisk(), name, checked(fsys.ReadFile(other.currentDisk(), name))(w), 0o600))
-			w.dropDatabase()
-			w.applyRecover(w.newRecoverRun(nil))
-			w.own.setLost(false)
-			w.startNodes(w.machines[1:]...)
+		"after one that keeps the database": func(w *world, backup *memory.Bucket) {
+			w.recoverAgain(backup)
+			copyLog(w.machines[0])
 		},
-		"after a recovery from lost disks": func(w *world) {
-			w.stopNodes(w.machines[1:]...)
-			w.wipeNodes(w.machines[1:]...)
-			w.startNodes(w.machines[1:]...)
-			w.stopNodes(w.machines[1:]...)
+		"after a failed start and a second recovery": func(w *world, _ *memory.Bucket) {
+			// A node records the starts before it opens its logs.
+			copyFile(w.machines[1], w.machines[0], w.machines[0].config().DataDir+"/claim-history")
+			w.recoverAgain(nil)
+		},
+		"after a recovery from lost disks": func(w *world, _ *memory.Bucket) {
+			others := w.machines[1:]
+			w.stopNodes(others...)
+			w.wipeNodes(others...)
+			w.startNodes(others...)
+			w.stopNodes(others...)
 			w.applyRecover(w.newRecoverRun(nil))
-			w.startNodes(w.machines[1:]...)
+			w.startNodes(others...)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			eachStorage(t, func(t *testing.T, configs settings) {
 				t.Helper()
 				cluster.play(t, func(w *world) {
-					f, _ := w.continueWithoutPurge(configs)
+					f, saved := w.continueWithoutPurge(configs)
 					w.uploadAll(f.classic, 2)
-					before(w)
+					w.awaitCopies("continued value", w.machines[1:]...)
+					before(w, saved.backup)
 					w.startNodes(w.machines[0])
 					w.wantValues(f.classic, "purged", "continued value")
 					w.wantSetAside(w.machines[0], "second")
@@ -335,6 +354,11 @@ func TestReturningDiskPurgesNothingThatAnotherHasWritten(t *testing.T) {
 		singleNode.play(t, func(w *world) {
 			f, saved := w.purgeAfterCopies(configs, "first", "second")
 			m := w.machines[0]
+			for range 10 { // until its leader epoch is the later one
+				w.startNodes(m)
+				w.produce(f.classic, "more")
+				w.stopNodes(m)
+			}
 			original := m.currentDisk().KillCopy()
 			w.wipeNodes(m)
 			w.bucket = saved.bucket

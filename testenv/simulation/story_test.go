@@ -124,6 +124,15 @@ func drawLossPlot(seed uint64) plot {
 		last := len(p.steps) - 1
 		p.steps = slices.Insert(p.steps[:last:last], int(d.below(int64(last))), p.steps[last])
 	}
+	switch d.below(6) {
+	case 0:
+		p.steps = slices.Insert(p.steps, int(d.below(int64(len(p.steps)))), "purge")
+	case 1:
+		p.steps = append(p.steps, "purge-after-backup")
+		draw(ordinary, d.below(2))
+		draw(lasting, d.below(3))
+		p.steps = append(p.steps, "lose-all-but-disks")
+	}
 	return p
 }
 

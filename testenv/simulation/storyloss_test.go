@@ -28,6 +28,7 @@ type lossPartition struct {
 
 	topicID     string // hexadecimal
 	objectFirst bool
+	purges      int
 	recovered   bool // `recover` has kept the database, and made the partition await its replicas
 }
 

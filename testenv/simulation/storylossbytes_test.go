@@ -50,7 +50,7 @@ func (p *lossPartition) find(h *holding, content []byte) (last *entry) {
 // onDisk leaves out the files and directories that the node has evicted or set aside.
 func (p *lossPartition) onDisk(m *machine) holding {
 	h := holding{records: map[*entry]bool{}, epoch: -1}
-	dir := fmt.Sprintf("%s-%d/h*/", p.topicID, p.index)
+	dir := fmt.Sprintf("%s-%d/h%d/", p.topicID, p.index, p.history())
 	var epochs []string // each is followed by its start offset
 	for _, name := range m.glob(dir + "leader-epoch-checkpoint") {
 		content, _ := fsys.ReadFile(m.currentDisk(), name)
@@ -90,7 +90,7 @@ func (p *lossPartition) inBucket(b *memory.Bucket, unfinished bool) holding {
 		content, _ := b.Bytes(key)
 		p.find(&h, content)
 	}
-	for _, key := range b.Keys(fmt.Sprintf("topics/%s/%010d/", p.topicID, p.index)) {
+	for _, key := range b.Keys(fmt.Sprintf("topics/%s/%010d/%010d/", p.topicID, p.index, p.history())) {
 		stem, hasRecords := strings.CutSuffix(key, ".log")
 		if _, finished := b.Bytes(stem + ".meta"); !hasRecords || !finished && !unfinished {
 			continue

@@ -37,6 +37,7 @@ const (
 	lasting                    // faults that outlast their step
 	disaster                   // the loss of a store, and the recovery
 	switches                   // the switch of the first topic, of which a story has at most one
+	purges                     // drawn apart from the others too
 )
 
 // lossOperations has all operations.
@@ -92,6 +93,10 @@ var lossOperations = []lossOperation{
 	{"switch", switches, 1, "", switching((*lossStory).finishSwitch)},
 	{"switch-copied", switches, 2, "", switching((*lossStory).save, (*lossStory).takeRound, (*lossStory).finishSwitch)},
 	{"switch-stuck", switches, 1, "", switching()},
+
+	{"purge", purges, 1, "", anyTime((*lossStory).purge)},
+	{"purge-after-backup", purges, 1, "", anyTime((*lossStory).purgeAfterRound)},
+	{"lose-all-but-disks", purges, 1, "", anyTime((*lossStory).loseAllButDisks)},
 }
 
 func anyTime(run func(*lossStory)) func(*lossStory) bool {
@@ -215,13 +220,14 @@ type copies struct {
 	disks     []*mem.FS
 	database  *model.Store // of a cluster
 	layout    int
+	purges    int
 	retention time.Duration // of every topic in it
 }
 
 // save takes a snapshot at a time when the topics have a retention limit. No record reaches it, unless the nodes are
 // down for that long and then return to the snapshot's settings.
 func (s *lossStory) save() {
-	saved := &copies{layout: s.layout, retention: time.Since(s.began) + 20*time.Minute}
+	saved := &copies{layout: s.layout, purges: s.logs[0].purges, retention: time.Since(s.began) + 20*time.Minute}
 	s.configureAll(settings{"retention.ms": fmt.Sprint(saved.retention.Milliseconds())})
 	s.sleep(time.Second)
 	saved.bucket = s.bucket.CloneAnd(func() {
@@ -247,11 +253,11 @@ func (s *lossStory) provideCopies() {
 }
 
 // round is the state of the story at a backup.
-type round struct{ layout, partitions int }
+type round struct{ layout, partitions, purges int }
 
 func (s *lossStory) takeRound() {
 	s.backUpDespite(func(fault string) bool { return strings.Contains(fault, "its switch has yet to upload") })
-	s.backup = &round{s.layout, len(s.logs)}
+	s.backup = &round{s.layout, len(s.logs), s.logs[0].purges}
 }
 
 // provideRound is like provideCopies.
@@ -487,6 +493,7 @@ func (s *lossStory) rebuildOnOldBucket() bool {
 	if s.saved != nil && s.saved.layout != s.layout {
 		s.saved = nil
 	}
+	s.forgetCopiesBeforePurge()
 	s.provideCopies()
 	outage := s.saved.retention
 	s.destroy((*lossStory).restoreBucket)
@@ -515,6 +522,7 @@ func (s *lossStory) loseBucket() {
 
 // promote loses everything but the backup, and so the partitions that were added after its round.
 func (s *lossStory) promote() {
+	s.forgetCopiesBeforePurge()
 	s.provideRound()
 	s.logs = s.logs[:s.backup.partitions]
 	s.layout++
@@ -531,6 +539,7 @@ func (s *lossStory) promoteInPlace() bool {
 	if s.backup != nil && s.backup.layout != s.layout {
 		s.backup = nil
 	}
+	s.forgetCopiesBeforePurge()
 	s.provideRound()
 	s.destroy((*lossStory).useBackup)
 	s.rebuild(gateway.RebuildDeps{Promote: true, InPlace: true})

@@ -68,8 +68,32 @@ func TestFaults(t *testing.T) {
 		"LostCommitResponse": lostCommitResponse, "ConcurrentNodes": concurrentNodes, "StalledLockHolder": stalledLockHolder,
 		"RestartAndRollback": restartAndRollback, "LongGroupID": longGroupID, "Rejections": rejections,
 		"MigrationUnderOldNodes": migrationUnderOldNodes, "SkipWhileWritesWait": skipWhileWritesWait,
+		"RepeatedPurge": repeatedPurge,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, pg) })
+	}
+}
+
+// repeatedPurge is outside controltest, because the stores of other modules need not support it.
+func repeatedPurge(t *testing.T, pg *pgsrv.Server) {
+	t.Helper()
+	ctx, s := t.Context(), open(t, pg.URL("purge"), Options{})
+	ses := must(s.OpenSession(ctx, 1))
+	want := must(s.CreateTopic(ctx, ses, control.NewTopic{Name: "t", Partitions: 2}))
+	commits := []control.OffsetCommit{
+		{Group: "g", Partition: tiers.PartitionID{Topic: want.ID, Index: 0}, Gen: 1, Offset: 9},
+		{Group: "g", Partition: tiers.PartitionID{Topic: want.ID, Index: 1}, Gen: 1, Offset: 8},
+	}
+	must(0, s.CommitOffsets(ctx, ses, commits))
+	p := &want.Partitions[0]
+	p.Gen, p.FirstEpoch, p.Epoch = 3, 4, 9
+	want.Rev = must(s.EditReplicas(ctx, ses, nil, func(_ []byte, topics []control.Topic) error {
+		topics[0].Partitions[0] = *p
+		return nil
+	}))
+	got := must(s.Dump(ctx))
+	if !reflect.DeepEqual(got.Topics, []control.Topic{want}) || len(got.Offsets) != 1 || got.Offsets[0].Offset != 8 {
+		t.Errorf("topics %+v and offsets %+v, want %+v", got.Topics, got.Offsets, want)
 	}
 }
 

@@ -10,7 +10,6 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/stale"
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/local"
 )
 
 // Disk describes the data directory with which a node joins.
@@ -29,7 +28,7 @@ type Disk struct {
 	// SetAside renames a replica's directory, if there is one, so that the replica is copied again.
 	SetAside func(tiers.PartitionID) error
 	// LastPurge is local.LastPurge of a replica's directory, and may be nil.
-	LastPurge func(tiers.PartitionID) (local.Purge, bool, error)
+	LastPurge func(tiers.PartitionID) (Purge, bool, error)
 	// SetNewerAside renames the directories that the node would delete although their leader epochs are later than the
 	// database's, less the skipped ones. It precedes the Witness that covers those gaps, and may be nil.
 	SetNewerAside func(ctx context.Context, skipped tiers.LeaderEpoch) error

@@ -7,11 +7,18 @@ package cluster
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/local"
 )
+
+// Purge is local.Purge.
+type Purge struct {
+	Gen         tiers.HistoryGen
+	First, Last tiers.LeaderEpoch
+	At          time.Time
+}
 
 // repeatPurges stores the purges that only this node's directory shows. It deletes records, so it requires that the
 // rebuilt stores have not run on without the purge: the directory has seen their last starts, and was purged after
@@ -25,10 +32,10 @@ func (m *Member) repeatPurges(ctx context.Context, disk Disk) error {
 	if err != nil {
 		return err
 	}
-	purges := map[tiers.PartitionID]local.Purge{}
+	purges := map[tiers.PartitionID]Purge{}
 	for _, t := range topics {
 		for _, p := range t.Partitions {
-			if !p.Placement.Rebuilt || t.Deleted() {
+			if !awaitsFirstLeader(m.State(), t, p) {
 				continue
 			}
 			id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
@@ -50,7 +57,7 @@ func (m *Member) repeatPurges(ctx context.Context, disk Disk) error {
 		for _, t := range topics {
 			for i, p := range t.Partitions {
 				purge := purges[tiers.PartitionID{Topic: t.ID, Index: p.Index}]
-				if purge.Gen > p.Gen && p.Placement.Rebuilt && s.Claim.Follows != nil {
+				if purge.Gen > p.Gen && awaitsFirstLeader(s, t, p) {
 					t.Partitions[i] = afterPurge(p, purge)
 					repeated = append(repeated, tiers.TopicPartition{Topic: t.Name, Partition: p.Index}.String())
 				}
@@ -64,8 +71,13 @@ func (m *Member) repeatPurges(ctx context.Context, disk Disk) error {
 	return err
 }
 
+// awaitsFirstLeader reports whether nothing can have been written to p since the rebuild.
+func awaitsFirstLeader(s *State, t control.Topic, p control.Partition) bool {
+	return p.Placement.Rebuilt && s.Claim.Follows != nil && !t.Deleted()
+}
+
 // afterPurge returns p in the history of a local log. The new leader epoch voids the answers to its election.
-func afterPurge(p control.Partition, purge local.Purge) control.Partition {
+func afterPurge(p control.Partition, purge Purge) control.Partition {
 	p.Gen, p.LogStart, p.FirstEpoch, p.Epoch = purge.Gen, 0, purge.First, max(p.Epoch, purge.Last)+1
 	p.Seal, _ = p.Seal.AfterPurge(purge.Last) // all object-first records have one epoch; a pending switch stays so
 	return p

@@ -328,8 +328,9 @@ func (s *Store) Purge(ctx context.Context, ses control.Session, id tiers.TopicID
 // savePurge stores the new history of p, and ends the segments and committed offsets of the earlier ones.
 func savePurge(tx txn, id tiers.TopicID, p control.Partition) error {
 	const (
-		begin = "UPDATE partitions SET gen = $3, epoch = $4, first_epoch = $5, seal = $6, log_start = 0 WHERE topic = $1 AND idx = $2"
-		doom  = "UPDATE segments SET doomed = 1, state = $4 WHERE topic = $1 AND idx = $2 AND gen < $3"
+		begin = "UPDATE partitions SET gen = $3, epoch = $4, first_epoch = $5, seal = $6, log_start = 0 " +
+			"WHERE topic = $1 AND idx = $2"
+		doom = "UPDATE segments SET doomed = 1, state = $4 WHERE topic = $1 AND idx = $2 AND gen < $3"
 	)
 	at := []any{id[:], int64(p.Index), int64(p.Gen)}
 	return cmp.Or(
