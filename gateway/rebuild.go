@@ -114,6 +114,9 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 		if o.Disk, err = recovery.Logs(base.FS, c.DataDir); err != nil {
 			return rep, err
 		}
+	} else if d.InPlace && c.DataDir != "" {
+		disk, _ := recovery.Logs(base.FS, c.DataDir) // they only add notes
+		o.NodeLogs = disk.Logs
 	}
 	if d.InPlace && !d.Promote { // a backup is expected to be older
 		if err := previous.Compare(ctx, reader, &o); err != nil {
@@ -134,15 +137,14 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 			o.Survivor = previous.Survivor(ctx, d.KeepDatabase)
 		}
 	}
-	var starts compare.Starts
-	if d.InPlace {
-		if starts, err = recovery.LastStarts(ctx, reader, d.survey); err != nil {
-			return rep, err
-		}
+	var starts compare.Starts // only a recovery lets a cluster's nodes repeat purges, because its plan says so
+	if d.InPlace && c.Control == "" {
+		o.DiskSawAllStarts, err = recovery.SawAllStarts(ctx, base.FS, c.DataDir, reader)
+	} else if d.InPlace && d.survey != nil {
+		starts, err = d.survey.LastStarts(ctx, reader)
 	}
-	if o.Disk.Logs != nil {
-		own, _ := recovery.ReadHistory(base.FS, c.DataDir) // a corrupt file proves as little as a missing one
-		o.DiskSawAllStarts = own.Saw(starts)
+	if err != nil {
+		return rep, err
 	}
 	switch {
 	case d.survey != nil:

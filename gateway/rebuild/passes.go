@@ -97,7 +97,7 @@ type History struct {
 // SuspectLogs are the local logs whose offsets the bucket may have assigned to other records.
 type SuspectLogs struct {
 	Replaced []tiers.PartitionID // are set aside
-	Purged   []tiers.PartitionID // are those of Replaced whose offsets have begun again since the bucket's
+	Purged   []tiers.PartitionID // are those of Replaced that have a later purge than the bucket
 	Doubted  []tiers.PartitionID // are compared with the bucket when they open
 }
 

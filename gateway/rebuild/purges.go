@@ -20,7 +20,7 @@ func (r *run) followPurge(t *control.Topic, p *control.Partition, found []*findi
 		}
 	}
 	id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
-	log := r.opts.Disk.Logs[id]     // the nodes of a cluster repeat the purges on their own disks
+	log := r.opts.Disk.Logs[id]
 	if log.Epoch == tiers.NoEpoch { // it has had no record since the purge
 		log.Epoch = known + 1
 	}
@@ -29,11 +29,19 @@ func (r *run) followPurge(t *control.Topic, p *control.Partition, found []*findi
 		return
 	case log.History > gen && log.Epoch > known && r.opts.DiskSawAllStarts:
 		r.repeatPurge(t, p, log.History, "its log on this machine has")
+		r.report.Note("the node deletes the bucket's records of %s/%d from before that purge, with no undo", t.Name, p.Index)
 		p.Epoch = log.Epoch
 		p.Seal, _ = p.Seal.AfterPurge(log.Epoch) // all object-first records have one epoch; a pending switch stays so
 		return
 	case log.History > gen:
 		r.report.purgedLogs = append(r.report.purgedLogs, id)
+	case r.opts.NodeLogs[id].History > gen && r.opts.Recovering:
+		r.report.Note("%s/%d has a later purge on this machine's disk; if the nodes repeat it, the offsets that are "+
+			"reported here are those of the purged records", t.Name, p.Index)
+	case r.opts.NodeLogs[id].History > gen:
+		r.report.Note("%s/%d has a later purge on this machine's disk, so the purged records return and the nodes set "+
+			"their logs aside; to repeat the purge and keep the later records, use `strandline recover` instead",
+			t.Name, p.Index)
 	}
 	if gen > p.Gen {
 		r.repeatPurge(t, p, gen, "its segments have")

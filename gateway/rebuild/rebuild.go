@@ -74,6 +74,8 @@ type Options struct {
 	OnDisk map[tiers.PartitionID]tiers.LeaderEpoch
 	// Disk is the evidence of those logs.
 	Disk compare.Store
+	// NodeLogs are the logs of one of a cluster's nodes. The report names the purges that only they show.
+	NodeLogs map[tiers.PartitionID]compare.Log
 	// DiskSawAllStarts means that the stores have not run on without the data directory of Disk.
 	DiskSawAllStarts bool
 	// CheckHistory, if set, reviews the bucket's claim and the read-only pass. It can refuse a history from which those

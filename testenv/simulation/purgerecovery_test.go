@@ -5,11 +5,13 @@ package simulation
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
@@ -84,8 +86,10 @@ func TestRecoveryRepeatsAPurgeThatOnlyTheDisksShow(t *testing.T) {
 				run.on = f.machines[0]
 			}
 			plan := f.applyRecover(run)
-			note := map[bool]string{true: "has history generation 2", false: "the node repeats it"}[f.single()]
-			f.must(containing(plan.Notes, note))
+			f.must(containing(plan.Notes, "with no undo"))
+			if backup == nil && !f.single() {
+				f.must(containing(plan.Notes, "classic/0 has a later purge on this machine's disk"))
+			}
 			f.equal(len(plan.Lost)+len(plan.Unconfirmed), 0)
 			f.own.setLost(false)
 			f.startNodes(f.machines...)
@@ -128,7 +132,7 @@ func TestNodesRepeatAPurgeInAnyOrder(t *testing.T) {
 					for _, m := range w.machines {
 						w.elect(f.classic, m)
 						w.wantValues(f.classic, "first", "second", "next")
-						w.require(!m.shows("logs-set-aside") && !m.stores("purged"), "%s has kept a copy", m.name)
+						w.equal(m.stores("purged"), m == w.machines[0]) // it might have continued without the purge
 					}
 					w.equal(f.classic.row().FirstEpoch, first) // a consumer commits the epochs of the records
 				})
@@ -335,16 +339,77 @@ func TestRecoveryRepeatsNoPurgeOfAHistoryThatHasContinued(t *testing.T) {
 	}
 }
 
-// Only the other disks show that a copy of the same backup was promoted and continued before.
+// Only the other disks show that a copy of the same backup was promoted and continued before, or even purged.
 func TestRepeatedPurgeKeepsACopyOfAHistoryThatHasContinued(t *testing.T) {
+	for _, purgedAgain := range []bool{false, true} {
+		t.Run(fmt.Sprint("purgedAgain=", purgedAgain), func(t *testing.T) {
+			eachStorage(t, func(t *testing.T, configs settings) {
+				t.Helper()
+				cluster.play(t, func(w *world) {
+					f, saved := w.continueWithoutPurge(configs)
+					others := w.machines[1:]
+					if purgedAgain {
+						w.must(others[0].broker().PurgeAcceptingLoss(w.ctx, "classic", broker.History{Gen: 1}))
+					}
+					w.produce(f.classic, "other value")
+					w.awaitCopies("other value", others...)
+					w.crashNodes(others...)
+					losePurge["lost"](f, saved)
+					w.applyRecover(w.newRecoverRun(saved.backup))
+					w.own.setLost(false)
+					w.startInTurn(0, 1, 2)
+					w.wantValues(f.classic, "first", "second")
+					w.require(others[0].stores("other value") && others[1].stores("other value"), "a copy is gone")
+				})
+			})
+		})
+	}
+}
+
+// The recovered database assigns the partition to its earlier node, so the election does not ask the one with the log.
+func TestOnlyAReplicaRepeatsAPurge(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p := w.createOn("classic", nil, a)
+		w.produce(p, "purged")
+		w.uploadAll(p, 1)
+		backup := w.firstRound(a)
+		w.must(a.reassign(p, b.id))
+		w.await("the move", func() bool { return slices.Equal(p.row().Replicas, []tiers.NodeID{b.nodeID()}) })
+		w.awaitLeader(p)
+		w.must(b.broker().Purge(w.ctx, "classic", broker.History{Gen: 1}))
+		w.produce(p, "first")
+		w.sleep(15 * time.Second) // for the disks to record all starts
+		w.crashNodes(w.machines...)
+		w.bucket = memory.New()
+		w.dropDatabase()
+		w.applyRecover(w.newRecoverRun(backup))
+		w.own.setLost(false)
+		w.startInTurn(1, 0, 2)
+		w.wantValues(p, "purged")
+		w.wantSetAside(b, "first")
+	})
+}
+
+func TestRebuildOfAClusterLeavesAPurgeToRecover(t *testing.T) {
 	cluster.play(t, func(w *world) {
-		f, saved := w.continueWithoutPurge(nil)
-		others := w.machines[1:]
-		w.crashNodes(others...)
-		losePurge["lost"](f, saved)
-		f.recoverAndStart(saved.backup)
-		w.wantValues(f.classic, "first", "second")
-		w.require(others[0].stores("continued value") || others[1].stores("continued value"), "no copy is left")
+		f, saved := w.purgeAfterCopies(nil, "first")
+		m := w.machines[0]
+		w.bucket = saved.bucket
+		w.dropDatabase()
+		deps := gateway.RebuildDeps{InPlace: true, FS: m.currentDisk(), Bucket: w.bucket, Store: w.database.Load()}
+		w.must(containing(checked(gateway.Rebuild(w.ctx, m.config(), deps))(w).Notes, "use `strandline recover` instead"))
+		w.startNodes(w.machines...)
+		w.wantValues(f.classic, "purged")
+		w.require(m.shows("logs-set-aside") && m.stores("first"), "no copy is left")
+	})
+}
+
+// Release 0.6.0 keeps no claim-history.
+func TestSingleNodeRepeatsAPurgeWithoutItsMarks(t *testing.T) {
+	eachLostPurge(t, singleNode, func(f *fork, backup *memory.Bucket) {
+		f.forgetClaim(f.machines[0])
+		f.recoverAndStart(backup)
+		f.wantValues(f.classic, "first", "second")
 	})
 }
 

@@ -69,10 +69,12 @@ type Options struct {
 	KeepEpochs bool
 	// SetAside calls move with an unused name for Dir, if that has a later history than Gen. If it is nil, Open fails.
 	SetAside func(move func(dir string) error) error
-	// FirstEpoch, unless it is 0, is at most the epoch of the purge that began Gen. An earlier history that has reached
-	// it may have continued in place of that purge, and so is passed to SetAside instead of being deleted. So is a log
-	// of Gen that ends before it.
+	// FirstEpoch, unless it is 0, is at most the epoch of the purge that began Gen. A log that another purge has
+	// brought to Gen is passed to SetAside.
 	FirstEpoch tiers.LeaderEpoch
+	// RepeatedPurge, if set, reports whether a recovery has taken that purge from another disk. An earlier history may
+	// then have continued without it, and so is passed to SetAside instead of being deleted.
+	RepeatedPurge func() (bool, error)
 }
 
 // Start is the state that an empty log begins with.

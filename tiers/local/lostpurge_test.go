@@ -1,11 +1,9 @@
 package local
 
 import (
-	"path"
 	"testing"
 
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 )
 
@@ -25,29 +23,6 @@ func (n *node) openPurged(gen tiers.HistoryGen, first tiers.LeaderEpoch) (setAsi
 	n.log, n.rec, err = Open(o)
 	must(n.t, err)
 	return setAside
-}
-
-func TestPurgeKeepsACopyUnlessTheLogEndsBeforeIt(t *testing.T) {
-	for _, c := range []struct {
-		name     string
-		first    tiers.LeaderEpoch
-		corrupt  bool
-		wantCopy bool
-	}{
-		{"the log ends before the purge", 3, false, false},
-		{"it has the epoch of the purge", 2, false, true},
-		{"its epochs are unknown", 3, true, true},
-	} {
-		n := full(t, mem.New())
-		if c.corrupt {
-			must(t, fsys.WriteFileAtomic(n.fs, path.Join(genDir(n.options().Dir, 1), epochFile), []byte("0\n2\n1"), filePerm))
-		}
-		if got := n.openPurged(2, c.first); got != c.wantCopy {
-			t.Errorf("%s: set aside: %v", c.name, got)
-		}
-		n.isNew(c.name)
-		n.close()
-	}
 }
 
 // The log's purge began epoch 3, and its records have epoch 5.

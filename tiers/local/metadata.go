@@ -139,23 +139,23 @@ func (p *opening) yieldLater(gen tiers.HistoryGen) error {
 		"copy of its records, and the purged ones return")
 }
 
-// ofOtherPurge reports whether a log of the current generation ends before that has begun. Its own purge was then lost,
-// and the partition has been purged again.
+// ofOtherPurge reports whether a log has the current generation from a purge that the control database has lost.
 func (p *opening) ofOtherPurge(m metadata) (bool, error) {
-	if p.o.SetAside == nil || m.first == 0 || m.first >= p.o.FirstEpoch {
+	switch {
+	case p.o.SetAside == nil || m.first == 0 || m.first == p.o.FirstEpoch:
 		return false, nil
+	case m.first > p.o.FirstEpoch: // a rebuild only estimates that epoch, but a repeated purge has it from a disk
+		return p.repeatedPurge()
 	}
-	last, _, err := lastEpoch(p.o.FS, p.dir)
+	last, err := lastEpoch(p.o.FS, p.dir)
 	return last < p.o.FirstEpoch, err
 }
 
-// outlastedPurge reports whether an earlier history may have a leader epoch that its purge should have prevented.
-func (p *opening) outlastedPurge(gen tiers.HistoryGen) (bool, error) {
-	if p.o.SetAside == nil || p.o.FirstEpoch <= 0 {
+func (p *opening) repeatedPurge() (bool, error) {
+	if p.o.SetAside == nil || p.o.RepeatedPurge == nil {
 		return false, nil
 	}
-	last, corrupt, err := lastEpoch(p.o.FS, genDir(p.o.Dir, gen))
-	return corrupt || last >= p.o.FirstEpoch, err
+	return p.o.RepeatedPurge()
 }
 
 // setDirAside starts an empty directory in place of one with another history. The checkpoints go first, because their
@@ -197,23 +197,18 @@ func Newest(files fsys.FS, dir string) (gen tiers.HistoryGen, epoch tiers.Leader
 			gen = max(gen, g)
 		}
 	}
-	epoch, _, err = lastEpoch(files, genDir(dir, gen))
+	epoch, err = lastEpoch(files, genDir(dir, gen))
 	return gen, epoch, err
 }
 
-// lastEpoch returns the last leader epoch in the directory of a history, or NoEpoch. Of a corrupt file, it uses the
-// valid prefix. An interrupted purge may have removed the file.
-func lastEpoch(files fsys.FS, dir string) (_ tiers.LeaderEpoch, corrupt bool, _ error) {
-	name := path.Join(dir, epochFile)
-	b, err := fsys.ReadFile(files, name)
-	if isNotExist(err) {
-		return tiers.NoEpoch, false, nil
+// lastEpoch returns the last leader epoch in the directory of a history, or NoEpoch.
+func lastEpoch(files fsys.FS, dir string) (tiers.LeaderEpoch, error) {
+	b, err := fsys.ReadFile(files, path.Join(dir, epochFile))
+	if err != nil && !isNotExist(err) {
+		return tiers.NoEpoch, err
 	}
-	if err != nil {
-		return tiers.NoEpoch, false, tiers.E(tiers.StorageFailed, "read", name, "%w", err)
-	}
-	l, invalid := decodeEpochs(b)
-	return l.Last(), invalid != nil, nil
+	l, _ := decodeEpochs(b) // use the valid prefix of a corrupt file
+	return l.Last(), nil
 }
 
 // Purge is what a partition's directory shows of its last purge.
@@ -242,7 +237,7 @@ func LastPurge(files fsys.FS, dir string) (_ Purge, ok bool, _ error) {
 	if err != nil {
 		return Purge{}, false, err
 	}
-	last, _, err := lastEpoch(files, genDir(dir, m.gen))
+	last, err := lastEpoch(files, genDir(dir, m.gen))
 	return Purge{m.gen, m.first, max(m.first, last), info.ModTime()}, err == nil, err
 }
 
@@ -267,14 +262,13 @@ func (p *opening) purge() error {
 		return nil
 	}
 	slices.Sort(old)
-	last := old[len(old)-1]
-	outlasted, err := p.outlastedPurge(last)
+	repeated, err := p.repeatedPurge()
 	if err != nil {
 		return err
 	}
-	if outlasted {
-		return p.setDirAside(last, "set aside a log that may have continued in place of a purge which a recovery has "+
-			"repeated; it may have the only copy of its records")
+	if repeated {
+		return p.setDirAside(old[len(old)-1], "set aside a log from before a purge that a recovery has repeated; if it "+
+			"has continued without that purge, it may have the only copy of its records")
 	}
 	if err := p.keepProducers(old); err != nil {
 		return tiers.E(tiers.StorageFailed, "purge", p.o.Dir, "save the producer state from before the purge: %w", err)

@@ -212,6 +212,12 @@ func (s *state) openLocal(o *opening) error {
 			}
 			return s.earlier(*o, first, epoch)
 		},
+		RepeatedPurge: func() (bool, error) {
+			if o.deps.RepeatedPurge == nil {
+				return false, nil
+			}
+			return o.deps.RepeatedPurge(o.ctx)
+		},
 		Known: s.known,
 		Hides: func(l tiers.Lineage, first tiers.Offset) (hides bool) {
 			hides, rejected = s.hidesRemote(o.deps, l, first)

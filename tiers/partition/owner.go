@@ -225,6 +225,8 @@ type Deps struct {
 	// SetAside calls save with the name for a new directory, which it then shows to the operator. If it is nil, records
 	// are set aside as files in the log's own directory.
 	SetAside func(save func(dir string) error) error
+	// RepeatedPurge is local.Options.RepeatedPurge, and may be nil.
+	RepeatedPurge func(context.Context) (bool, error)
 	// LostUpload counts as Acknowledged, unless the log has continued in a later leader epoch.
 	LostUpload LostUpload
 	// ReplicaEnd is the highest local log end among the other running replicas, or 0. A sealed partition

@@ -187,7 +187,7 @@ func (s *Store) Purge(ctx context.Context, ses control.Session, id tiers.TopicID
 	})
 }
 
-// endHistories ends the segments and committed offsets that the purges of t have left behind.
+// endHistories dooms the segments of t's earlier histories, and deletes their committed offsets.
 func (s *Store) endHistories(t control.Topic) {
 	gone := func(p tiers.PartitionID, gen tiers.HistoryGen) bool {
 		return p.Topic == t.ID && int(p.Index) < len(t.Partitions) && gen < t.Partitions[p.Index].Gen

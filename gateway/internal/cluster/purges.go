@@ -1,17 +1,25 @@
 package cluster
 
-// A purge can be lost with the database and the bucket. A rebuild does not see the disks, so the first node that has
-// the purge repeats it when it joins, while the partition still awaits its replicas (N14). Otherwise the purged records
-// would return in place of those that followed them.
+// A purge can be lost with the database and the bucket. A recovery does not see all disks, so the first replica that
+// has the purge repeats it when its node joins, while the partition still awaits its replicas (N14). Otherwise the
+// purged records would return in place of those that followed them.
 
 import (
 	"context"
+	"encoding/json"
 	"slices"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
 )
+
+// repeatedKind is the kind of the document with a topic's repeated purges. docs/internals/format/control-plane.md has
+// the format.
+const repeatedKind = "repeated-purges"
+
+// generations has a history generation for some partitions of a topic.
+type generations map[int32]tiers.HistoryGen
 
 // Purge is local.Purge.
 type Purge struct {
@@ -20,36 +28,28 @@ type Purge struct {
 	At          time.Time
 }
 
-// repeatPurges stores the purges that only this node's directory shows. It deletes records, so it requires that the
-// rebuilt stores have not run on without the purge: the directory has seen their last starts, and was purged after
-// those. A log whose purge is not repeated is set aside when it opens.
-func (m *Member) repeatPurges(ctx context.Context, disk Disk) error {
-	starts := m.State().Claim.Follows
-	if disk.LastPurge == nil || !disk.Claim.Saw(starts) {
-		return nil
+// RepeatedPurge reports whether a history has begun with a purge that a node has repeated. Other replicas may then have
+// records that the original purge never covered.
+func RepeatedPurge(
+	ctx context.Context, s control.DocumentStore, id tiers.PartitionID, gen tiers.HistoryGen,
+) (bool, error) {
+	d, err := s.Document(ctx, repeatedKind, id.Topic.Hex())
+	if err != nil || d.Version == 0 {
+		return false, err
 	}
-	topics, err := m.o.Store.Topics(ctx)
-	if err != nil {
+	var repeated generations // it can be ahead of the row, if two nodes repeat different purges
+	return json.Unmarshal(d.Body, &repeated) != nil || repeated[id.Index] >= gen, nil
+}
+
+// repeatPurges stores the purges that only this node's directory shows. A log whose purge is not repeated is set aside
+// when it opens.
+func (m *Member) repeatPurges(ctx context.Context, disk Disk) error {
+	purges, err := m.findLostPurges(ctx, disk)
+	if err != nil || len(purges) == 0 {
 		return err
 	}
-	purges := map[tiers.PartitionID]Purge{}
-	for _, t := range topics {
-		for _, p := range t.Partitions {
-			if !awaitsFirstLeader(m.State(), t, p) {
-				continue
-			}
-			id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
-			purge, ok, err := disk.LastPurge(id)
-			if err != nil { // a broken replica must not stop the node, and the election waits for it
-				m.o.Log.Warn("failed to check a log for a lost purge", "topic", t.Name, "partition", p.Index, "err", err)
-			}
-			if ok && purge.Gen > p.Gen && purge.At.UnixMilli() >= slices.Max(starts) {
-				purges[id] = purge
-			}
-		}
-	}
-	if len(purges) == 0 {
-		return nil
+	if err := m.recordRepeats(ctx, purges); err != nil { // first, because the other replicas act on the rows at once
+		return err
 	}
 	var repeated []string
 	_, err = m.edit(ctx, nil, func(s *State, topics []control.Topic) error {
@@ -57,7 +57,7 @@ func (m *Member) repeatPurges(ctx context.Context, disk Disk) error {
 		for _, t := range topics {
 			for i, p := range t.Partitions {
 				purge := purges[tiers.PartitionID{Topic: t.ID, Index: p.Index}]
-				if purge.Gen > p.Gen && awaitsFirstLeader(s, t, p) {
+				if purge.Gen > p.Gen && s.awaitsFirstLeader(t, p) {
 					t.Partitions[i] = afterPurge(p, purge)
 					repeated = append(repeated, tiers.TopicPartition{Topic: t.Name, Partition: p.Index}.String())
 				}
@@ -71,8 +71,68 @@ func (m *Member) repeatPurges(ctx context.Context, disk Disk) error {
 	return err
 }
 
-// awaitsFirstLeader reports whether nothing can have been written to p since the rebuild.
-func awaitsFirstLeader(s *State, t control.Topic, p control.Partition) bool {
+// findLostPurges returns the purges that the node may repeat. That deletes records, so the recovered stores must not
+// have run on without the purge: the directory has seen their last starts, and was purged after those.
+func (m *Member) findLostPurges(ctx context.Context, disk Disk) (map[tiers.PartitionID]Purge, error) {
+	s, purges := m.State(), map[tiers.PartitionID]Purge{}
+	starts := s.Claim.Follows
+	if disk.LastPurge == nil || !disk.Claim.Saw(starts) {
+		return purges, nil
+	}
+	topics, err := m.o.Store.Topics(ctx)
+	for _, t := range topics {
+		for _, p := range t.Partitions {
+			// The election would not ask another node, and so would assign the offsets of its records again.
+			if !s.awaitsFirstLeader(t, p) || !slices.Contains(p.Replicas, m.o.Node) {
+				continue
+			}
+			id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
+			purge, ok, err := disk.LastPurge(id)
+			if err != nil {
+				return nil, tiers.E(tiers.StorageFailed, "check for a lost purge", t.Name, "%w; repair the disk, or "+
+					"move that partition's directory out of the data directory", err)
+			}
+			if ok && purge.Gen > p.Gen && purge.At.UnixMilli() >= slices.Max(starts) {
+				purges[id] = purge
+			}
+		}
+	}
+	return purges, err
+}
+
+// recordRepeats stores what RepeatedPurge reads, and requests a snapshot with it.
+func (m *Member) recordRepeats(ctx context.Context, purges map[tiers.PartitionID]Purge) error {
+	documents, ok := m.o.Store.(control.DocumentStore)
+	if !ok {
+		return tiers.E(tiers.InvalidConfig, "repeat a purge", "", "the control database store does not support documents")
+	}
+	topics := map[tiers.TopicID]generations{}
+	for id, purge := range purges {
+		if topics[id.Topic] == nil {
+			topics[id.Topic] = generations{}
+		}
+		topics[id.Topic][id.Index] = purge.Gen
+	}
+	writer := control.DocumentWriter{Store: documents, Session: m.session}
+	for id, added := range topics {
+		err := writer.Update(ctx, repeatedKind, id.Hex(), func(stored []byte) ([]byte, error) {
+			all := generations{}
+			_ = json.Unmarshal(stored, &all) // it is empty at first
+			for index, gen := range added {
+				all[index] = max(all[index], gen) // another node may have a later purge
+			}
+			return json.Marshal(all)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	_, err := m.insist(ctx, func(s *State) error { s.SnapshotsWanted++; return nil })
+	return err
+}
+
+// awaitsFirstLeader reports whether nothing can have been written to p since the recovery.
+func (s *State) awaitsFirstLeader(t control.Topic, p control.Partition) bool {
 	return p.Placement.Rebuilt && s.Claim.Follows != nil && !t.Deleted()
 }
 

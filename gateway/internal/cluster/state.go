@@ -57,8 +57,8 @@ type Claim struct {
 	History string `json:"history,omitempty"`
 	// Ran is compare.Progress.Ran, by the database's clock. Release 0.6.0 drops it too.
 	Ran int64 `json:"ran,omitempty"`
-	// Follows has the last starts of the stores from which a rebuild in place has made the database. It is dropped once
-	// a partition that has had a leader since can be marked as rebuilt again.
+	// Follows has the last starts of the stores from which a recovery has rebuilt the database. While it is set, no
+	// partition with Placement.Rebuilt has had a leader since. It is therefore dropped before awaitReplicas is used.
 	Follows compare.Starts `json:"follows,omitempty"`
 }
 

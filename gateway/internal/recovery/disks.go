@@ -83,8 +83,9 @@ const (
 		"or start them and follow `strandline status`"
 	laterLogsNote = "a node sets aside the log of any topic or partition that is newer than the recovered database; " +
 		"`strandline status` then shows how to import its records"
-	laterPurgesNote = "if a node's disk shows a later purge, the node repeats it, and that partition then has only the " +
-		"records that followed it"
+	laterPurgesNote = "if a replica's disk shows a later purge, its node repeats it, which deletes the bucket's " +
+		"earlier records of that partition with no undo; if the cluster may have run on without the purge, those " +
+		"records return instead, and the node sets its log aside"
 	laterLeadersNote = "if a disk has a later leader's records at offsets of a classic partition that the bucket has " +
 		"too, as after an unclean election, they replace the bucket's; a node sets aside the records that a recovery " +
 		"without its disk has replaced, and refuses to start if it has run on an older backup or copy"

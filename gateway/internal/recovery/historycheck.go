@@ -90,7 +90,7 @@ func (c HistoryCheck) Run(ctx context.Context, found rebuild.History) (logs rebu
 	if found.Claim != nil && !heldClaim {
 		logs.Replaced = c.replacedLogs(ctx, own, found)
 	}
-	unseenStart := found.Claim != nil && !heldClaim && !own.Knows(found.Claim.Holder)
+	unseenStart := missedLastStart(own, instances, found.Claim)
 	for _, id := range found.Report.PurgedLogs() { // FollowDisk would delete what the other directory has written
 		if unseenStart && !slices.Contains(logs.Replaced, id) {
 			logs.Replaced = append(logs.Replaced, id)
@@ -108,9 +108,29 @@ func (c HistoryCheck) Run(ctx context.Context, found rebuild.History) (logs rebu
 	return logs, nil
 }
 
-// LastStarts returns the last start of a source, and that of the database of a survey, which may be nil. A corrupt
-// claim yields none.
-func LastStarts(ctx context.Context, source remote.Bucket, s *Survey) (compare.Starts, error) {
+// missedLastStart reports whether another directory has started last under a claim, which may be nil. own and
+// instances are a single node's claim and starts.
+func missedLastStart(own *compare.Claim, instances []string, claim *compare.Claim) bool {
+	return claim != nil && ownHolder(instances, claim) == "" && !own.Knows(claim.Holder)
+}
+
+// SawAllStarts reports whether a source has not run on without a single node's data directory. A lost or corrupt record
+// of the starts proves nothing.
+func SawAllStarts(ctx context.Context, files fsys.FS, dir string, source remote.Bucket) (bool, error) {
+	held, ok, err := control.ReadClaim(ctx, source)
+	switch {
+	case tiers.KindOf(err) == tiers.CorruptMessage, err == nil && !ok:
+		return false, nil
+	case err != nil:
+		return false, unreachable(source.String(), err)
+	}
+	own, _ := ReadHistory(files, dir)
+	instances, _ := ReadStarts(files, dir)
+	return !missedLastStart(own, instances, held.History()), nil
+}
+
+// LastStarts returns the last starts of a source and of the surviving database. A corrupt claim yields none.
+func (s *Survey) LastStarts(ctx context.Context, source remote.Bucket) (compare.Starts, error) {
 	held, _, err := control.ReadClaim(ctx, source)
 	if tiers.KindOf(err) == tiers.CorruptMessage {
 		return nil, nil
@@ -119,8 +139,8 @@ func LastStarts(ctx context.Context, source remote.Bucket, s *Survey) (compare.S
 		return nil, unreachable(source.String(), err)
 	}
 	starts := compare.Starts{held.History().LastStart()}
-	if s != nil && s.RememberedClaim() != nil {
-		starts = append(starts, s.RememberedClaim().LastStart())
+	if database := s.RememberedClaim(); database != nil {
+		starts = append(starts, database.LastStart())
 	}
 	return starts, nil
 }
