@@ -141,19 +141,72 @@ func TestNodesRepeatAPurgeInAnyOrder(t *testing.T) {
 	}
 }
 
+func TestNodeRefusesARollbackThatUndoesItsPurge(t *testing.T) {
+	eachStorage(t, func(t *testing.T, configs settings) {
+		t.Helper()
+		cluster.play(t, func(w *world) {
+			f, saved := w.purgeAfterCopies(configs, "first", "second")
+			losePurge["rolled back"](f, saved)
+			w.must(containing(planText(w.applyRecover(w.newRecoverRun(nil))), "run it on a node before you start any"))
+			for _, m := range w.machines {
+				w.startRefused(m, "lacks the purge of 1 partition")
+			}
+			f.recoverAndStart(nil)
+			w.wantValues(f.classic, "first", "second")
+		})
+	})
+}
+
+// A recovery would not examine that directory, so a refusal could not be ended.
+func TestNodeWithALaterDiskStartsAfterARollback(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p := w.createOn("classic", nil, b, c, a)
+		w.produce(p, "purged")
+		w.uploadAll(p, 1)
+		older := w.stores().clone()
+		w.crashNodes(a)
+		w.wipeNodes(a)
+		w.startNodes(a)
+		w.awaitInSync(p, a, b, c)
+		w.must(b.broker().Purge(w.ctx, "classic", broker.History{Gen: 1}))
+		w.produce(p, "first")
+		w.sleep(15 * time.Second) // for the disk to record all starts
+		w.rollBackAllBut(a, older)
+		w.startInTurn(0, 1, 2)
+		w.wantSetAside(a, "first")
+	})
+}
+
+// A repeated recovery must also name the nodes that the rebuilt database has yet to see.
+func TestRepeatedRecoveryAwaitsEveryReplica(t *testing.T) {
+	cluster.play(t, func(w *world) {
+		f, saved := w.purgeAfterCopies(nil, "first")
+		saved.returnDisks(w.machines[0])
+		plan := w.applyRecover(w.newRecoverRun(losePurge["lost"](f, saved)))
+		w.must(containing(plan.Notes, "repeat any `strandline topic trim`"))
+		w.own.setLost(false)
+		w.startInTurn(0)
+		w.stopNodes(w.machines[0])
+		w.must(containing(w.applyRecover(w.newRecoverRun(nil)).Next, "start nodes 1, 2, 3"))
+		w.startInTurn(0, 1, 2)
+		w.wantValues(f.classic, "first")
+	})
+}
+
+// The first node to start has missed the purge, and so the cluster runs on without it.
 func TestLogsOfAPurgeAreSetAsideAfterAMissedRollback(t *testing.T) {
 	eachStorage(t, func(t *testing.T, configs settings) {
 		t.Helper()
 		cluster.play(t, func(w *world) {
 			f, saved := w.purgeAfterCopies(configs, "first", "second")
 			losePurge["rolled back"](f, saved)
-			w.startNodes(w.machines...)
-			w.sleep(time.Minute) // for the elections
+			saved.returnDisks(w.machines[2])
+			w.startInTurn(2, 0, 1)
 			w.produce(f.classic, "next")
 			w.wantRecords(f.classic, atOffsets(0, "purged", "next"))
 			w.awaitCopies("next", w.machines...)
 			w.must(containing(checked(w.machines[0].conditions())(w), "is undone, including classic/0"))
-			for _, m := range w.machines {
+			for _, m := range w.machines[:2] {
 				w.require(m.shows("logs-set-aside") && m.stores("second"), "%s has kept no copy", m.name)
 				w.equal(len(m.glob("*-0.before-*/h?")), 1)
 			}

@@ -112,6 +112,9 @@ func (m *Member) registerWithBucket(ctx context.Context, disk Disk) error {
 	if err != nil {
 		return err
 	}
+	if err := m.checkLostPurges(ctx, disk); err != nil {
+		return err
+	}
 	first := !m.State().anyRunning()
 	if err := m.register(ctx, disk); err != nil {
 		return err

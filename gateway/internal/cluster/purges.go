@@ -5,12 +5,16 @@ package cluster
 // purged records would return in place of those that followed them.
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"slices"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/gateway/internal/advice"
+	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -44,7 +48,8 @@ func RepeatedPurge(
 // repeatPurges stores the purges that only this node's directory shows. A log whose purge is not repeated is set aside
 // when it opens.
 func (m *Member) repeatPurges(ctx context.Context, disk Disk) error {
-	purges, err := m.findLostPurges(ctx, disk)
+	now := m.State()
+	purges, err := m.findLostPurges(ctx, disk, now.Claim.Follows, now.awaitsFirstLeader)
 	if err != nil || len(purges) == 0 {
 		return err
 	}
@@ -71,11 +76,35 @@ func (m *Member) repeatPurges(ctx context.Context, disk Disk) error {
 	return err
 }
 
-// findLostPurges returns the purges that the node may repeat. That deletes records, so the recovered stores must not
-// have run on without the purge: the directory has seen their last starts, and was purged after those.
-func (m *Member) findLostPurges(ctx context.Context, disk Disk) (map[tiers.PartitionID]Purge, error) {
-	s, purges := m.State(), map[tiers.PartitionID]Purge{}
-	starts := s.Claim.Follows
+// checkLostPurges refuses the first start on a rolled-back database and bucket while a recovery could still repeat a
+// purge. After that start, the purged records would return for good.
+func (m *Member) checkLostPurges(ctx context.Context, disk Disk) error {
+	s := m.State()
+	claim, entry := s.Claim.Remembered(), *cmp.Or(s.Node(m.o.Node), &Node{})
+	if entry.Disk != disk.ID { // a recovery examines only a directory that the database knows
+		return nil
+	}
+	_, rolledBack := s.examine(disk, entry)
+	if !rolledBack || claim == nil || s.anyRunning() {
+		return nil
+	}
+	exists := func(t control.Topic, _ control.Partition) bool { return !t.Deleted() }
+	purges, err := m.findLostPurges(ctx, disk, compare.Starts{claim.LastStart()}, exists)
+	if err != nil || len(purges) == 0 {
+		return err
+	}
+	return advice.Recover(tiers.E(tiers.StaleFence, "join cluster", disk.Dir, "the control database is older than this "+
+		"data directory, and lacks the purge of %s: to keep the purge and the records that followed it, start no node "+
+		"and run `strandline recover` on this machine; to return to the older state instead, start this node with an "+
+		"empty data directory", human.Count(len(purges), "partition")))
+}
+
+// findLostPurges returns those purges of the selected partitions that the node may repeat. That deletes records, so the
+// stores must not have run on without the purge: the directory has seen their last starts, and was purged after those.
+func (m *Member) findLostPurges(
+	ctx context.Context, disk Disk, starts compare.Starts, selected func(control.Topic, control.Partition) bool,
+) (map[tiers.PartitionID]Purge, error) {
+	purges := map[tiers.PartitionID]Purge{}
 	if disk.LastPurge == nil || !disk.Claim.Saw(starts) {
 		return purges, nil
 	}
@@ -83,7 +112,7 @@ func (m *Member) findLostPurges(ctx context.Context, disk Disk) (map[tiers.Parti
 	for _, t := range topics {
 		for _, p := range t.Partitions {
 			// The election would not ask another node, and so would assign the offsets of its records again.
-			if !s.awaitsFirstLeader(t, p) || !slices.Contains(p.Replicas, m.o.Node) {
+			if !selected(t, p) || !slices.Contains(p.Replicas, m.o.Node) {
 				continue
 			}
 			id := tiers.PartitionID{Topic: t.ID, Index: p.Index}

@@ -80,7 +80,10 @@ func (s *Survey) Pending(takeOver string) Pending {
 const (
 	unseenDisksNote = "this command cannot see the disks of other machines; if several are lost or outdated, run it " +
 		"on one of those nodes with its configuration and its data directory, even an empty one, " +
-		"or start them and follow `strandline status`"
+		"or start them and follow `strandline status`; if you have restored both the database and the bucket, run it " +
+		"on a node before you start any"
+	laterTrimsNote = "records that were trimmed or have expired since the recovered metadata return; repeat any " +
+		"`strandline topic trim` before you start the consumers"
 	laterLogsNote = "a node sets aside the log of any topic or partition that is newer than the recovered database; " +
 		"`strandline status` then shows how to import its records"
 	laterPurgesNote = "if a replica's disk shows a later purge, its node repeats it, which deletes the bucket's " +
@@ -104,9 +107,12 @@ func (s *Survey) addLostTails(p *Plan) {
 }
 
 // addLaterLogs names the logs that a rebuild sets aside.
-func (s *Survey) addLaterLogs(p *Plan, rep *rebuild.Report) {
+func (s *Survey) addLaterLogs(p *Plan, c Choice, rep *rebuild.Report) {
 	if s.Shared {
 		p.Notes = append(p.Notes, laterLogsNote, laterPurgesNote, laterLeadersNote)
+		if !c.KeepDatabase || s.Database == DatabaseOutdated {
+			p.Notes = append(p.Notes, laterTrimsNote)
+		}
 		return
 	}
 	restored, deleted := map[tiers.PartitionID]bool{}, map[tiers.TopicID]bool{}

@@ -42,7 +42,7 @@ func (s *Survey) PlanRebuild(c Choice, rep *rebuild.Report) (*Plan, error) {
 		p.addUnplaced(src)
 	}
 	s.addCaveats(p, c, rep)
-	s.addLaterLogs(p, rep)
+	s.addLaterLogs(p, c, rep)
 	s.addUnusable(p, rep)
 	p.addReport(rep)
 	var nodes []tiers.NodeID

@@ -83,7 +83,13 @@ func (s *Survey) PlanStart(ctx context.Context, c Choice) (*Plan, error) {
 			p.Found[2].Detail = "it lacks " + human.Count(s.absent, "segment")
 		}
 	}
-	s.addSteps(p, c, s.memberIDs())
+	nodes := s.memberIDs()
+	for _, partition := range partitionsOf(s.state) {
+		if partition.Placement.Rebuilt { // a rebuilt database lists only the nodes that have started since
+			nodes = append(nodes, partition.Replicas...)
+		}
+	}
+	s.addSteps(p, c, nodes)
 	return p, nil
 }
 
