@@ -95,6 +95,7 @@ func (n *Node) describeDisk(ctx context.Context) (cluster.Disk, error) {
 			var moved []string
 			moved, err = broker.SetAsideUnassigned(n.d.FS, n.c.DataDir, topics, suffix, tiers.NodeID(n.c.NodeID))
 			aside = append(aside, moved...)
+			err = errors.Join(err, n.setPurgedLogsAside(topics, suffix))
 		}
 		if len(aside) > 0 {
 			n.d.Log.Warn("renamed the directories of partitions that the control database does not assign to this "+
@@ -106,6 +107,33 @@ func (n *Node) describeDisk(ctx context.Context) (cluster.Disk, error) {
 		return store(id.Stamp, id.Witness)
 	}
 	return disk, err
+}
+
+// setPurgedLogsAside keeps the logs that the purges of some topics would delete. The directory has run on another state
+// of the control database, and so they may have continued without those purges.
+func (n *Node) setPurgedLogsAside(topics []control.Topic, suffix string) error {
+	for _, t := range topics {
+		for _, p := range t.Partitions {
+			if p.Gen == 1 {
+				continue
+			}
+			id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
+			dir := broker.PartitionDir(n.c.DataDir, id)
+			if gen, _, _ := local.Newest(n.d.FS, dir); gen == 0 || gen >= p.Gen { // an unreadable log does not open
+				continue
+			}
+			err := n.disk.Forget(id) // first, because its checkpoints must not apply to the new log
+			if err == nil {
+				err = n.d.FS.Rename(dir, dir+suffix)
+			}
+			if err != nil {
+				return tiers.E(tiers.StorageFailed, "rename the directory of a purged partition", dir, "%w", err)
+			}
+			n.d.Log.Warn("renamed a log from before a purge; if it has continued without that purge, it may have the "+
+				"only copy of its records", "dir", dir+suffix)
+		}
+	}
+	return nil
 }
 
 // setNewerLogsAside keeps the directories of partitions that were created or moved here after the state of the control

@@ -35,18 +35,25 @@ func (r *run) followPurge(t *control.Topic, p *control.Partition, found []*findi
 		return
 	case log.History > gen:
 		r.report.purgedLogs = append(r.report.purgedLogs, id)
-	case r.opts.NodeLogs[id].History > gen && r.opts.Recovering:
-		r.report.Note("%s/%d has a later purge on this machine's disk; if the nodes repeat it, the offsets that are "+
-			"reported here are those of the purged records", t.Name, p.Index)
 	case r.opts.NodeLogs[id].History > gen:
-		r.report.Note("%s/%d has a later purge on this machine's disk, so the purged records return and the nodes set "+
-			"their logs aside; to repeat the purge and keep the later records, use `strandline recover` instead",
-			t.Name, p.Index)
+		r.report.Note("%s/%d has a later purge on this machine's disk; %s", t.Name, p.Index, r.outlookOfPurge())
 	}
 	if gen > p.Gen {
 		r.repeatPurge(t, p, gen, "its segments have")
 		p.Seal = seal.State{} // the commit log would name an object-first history
 	}
+}
+
+// outlookOfPurge says what a cluster's nodes will do with a purge that only their disks show.
+func (r *run) outlookOfPurge() string {
+	const undone = "the purged records return, and the nodes set their logs aside"
+	switch {
+	case r.opts.Recovering:
+		return "the offsets that are reported here precede that purge, and no longer apply if a node repeats it"
+	case r.opts.DryRun:
+		return undone + ", unless you use `strandline recover` instead"
+	}
+	return undone + "; `strandline status` then shows how to import the later records"
 }
 
 func (r *run) repeatPurge(t *control.Topic, p *control.Partition, gen tiers.HistoryGen, evidence string) {

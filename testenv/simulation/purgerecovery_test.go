@@ -169,11 +169,11 @@ func TestNodeWithALaterDiskStartsAfterARollback(t *testing.T) {
 		w.startNodes(a)
 		w.awaitInSync(p, a, b, c)
 		w.must(b.broker().Purge(w.ctx, "classic", broker.History{Gen: 1}))
-		w.produce(p, "first")
+		w.produce(p, "later value")
 		w.sleep(15 * time.Second) // for the disk to record all starts
 		w.rollBackAllBut(a, older)
 		w.startInTurn(0, 1, 2)
-		w.wantSetAside(a, "first")
+		w.wantSetAside(a, "later value")
 	})
 }
 
@@ -370,7 +370,7 @@ func TestRecoveryRepeatsNoPurgeOfAHistoryThatHasContinued(t *testing.T) {
 				older := w.stores().clone()
 				w.electUpTo(p, p.row().Epoch+12, b, c)
 				w.must(b.broker().Purge(w.ctx, "classic", broker.History{Gen: 1}))
-				w.produce(p, "first")
+				w.produce(p, "later value")
 				w.sleep(15 * time.Second) // for the disk to record all starts
 				w.rollBackAllBut(late, older)
 				w.startNodes(b, c)
@@ -386,7 +386,7 @@ func TestRecoveryRepeatsNoPurgeOfAHistoryThatHasContinued(t *testing.T) {
 				w.forgetClaim(late) // it is otherwise refused, as the original of restored stores
 				w.startNodes(w.machines...)
 				w.wantRecords(p, atOffsets(0, "purged", "next"))
-				w.wantSetAside(late, "first")
+				w.wantSetAside(late, "later value")
 			})
 		})
 	}
@@ -419,6 +419,68 @@ func TestRepeatedPurgeKeepsACopyOfAHistoryThatHasContinued(t *testing.T) {
 	}
 }
 
+// The log of the lost purge has the later leader epochs, and would win the election.
+func TestRepeatedPurgeSetsALongerLivedOneAside(t *testing.T) {
+	cluster.play(t, func(w *world) {
+		f, saved := w.purgeAfterCopies(nil)
+		others := w.machines[1:]
+		w.startNodes(w.machines...)
+		w.awaitInSync(f.classic, w.machines...)
+		w.electUpTo(f.classic, 220, others[0], others[1])
+		w.produce(f.classic, "later value")
+		w.awaitCopies("later value", w.machines...)
+		w.crashNodes(w.machines...)
+		w.sleep(lease)
+		saved.returnDisks(others...)
+		losePurge["rolled back"](f, saved)
+		w.startInTurn(1, 2)
+		w.must(others[0].broker().PurgeAcceptingLoss(w.ctx, "classic", broker.History{Gen: 1}))
+		w.require(f.classic.row().FirstEpoch < 220, "the second purge has the later epoch")
+		w.produce(f.classic, "other value")
+		w.crashNodes(others...)
+		w.applyRecover(w.newRecoverRun(losePurge["lost"](f, saved)))
+		w.own.setLost(false)
+		w.startInTurn(1, 0, 2)
+		w.wantValues(f.classic, "other value")
+		w.wantSetAside(w.machines[0], "later value")
+	})
+}
+
+// Two nodes run on after a rollback, and the operator then returns to the stores with the purge.
+func TestRecordedPurgeKeepsACopyOfAHistoryThatHasContinued(t *testing.T) {
+	for _, rebuilds := range []bool{false, true} {
+		t.Run(fmt.Sprint("rebuilds=", rebuilds), func(t *testing.T) {
+			eachStorage(t, func(t *testing.T, configs settings) {
+				t.Helper()
+				cluster.play(t, func(w *world) {
+					f, saved := w.purgeAfterCopies(configs, "first")
+					purged, others := w.stores().clone(), w.machines[1:]
+					saved.returnDisks(others...)
+					losePurge["rolled back"](f, saved)
+					w.startInTurn(1, 2)
+					w.produce(f.classic, "continued value", "and another")
+					w.awaitCopies("and another", others...)
+					w.crashNodes(others...)
+					w.sleep(lease)
+					w.bucket = purged.bucket
+					w.restoreDatabase(purged.database)
+					if rebuilds {
+						w.dropDatabase()
+						w.applyRecover(w.newRecoverRun(nil))
+						w.own.setLost(false)
+						w.forgetClaim(others[0]) // they are otherwise refused
+						w.forgetClaim(others[1])
+					}
+					w.startInTurn(0, 1, 2)
+					w.wantValues(f.classic, "first")
+					w.awaitInSync(f.classic, w.machines...)
+					w.require(others[0].stores("and another") && others[1].stores("and another"), "a copy is gone")
+				})
+			})
+		})
+	}
+}
+
 // The recovered database assigns the partition to its earlier node, so the election does not ask the one with the log.
 func TestOnlyAReplicaRepeatsAPurge(t *testing.T) {
 	directed(t, func(w *world, a, b, _ *machine) {
@@ -430,7 +492,7 @@ func TestOnlyAReplicaRepeatsAPurge(t *testing.T) {
 		w.await("the move", func() bool { return slices.Equal(p.row().Replicas, []tiers.NodeID{b.nodeID()}) })
 		w.awaitLeader(p)
 		w.must(b.broker().Purge(w.ctx, "classic", broker.History{Gen: 1}))
-		w.produce(p, "first")
+		w.produce(p, "later value")
 		w.sleep(15 * time.Second) // for the disks to record all starts
 		w.crashNodes(w.machines...)
 		w.bucket = memory.New()
@@ -439,21 +501,24 @@ func TestOnlyAReplicaRepeatsAPurge(t *testing.T) {
 		w.own.setLost(false)
 		w.startInTurn(1, 0, 2)
 		w.wantValues(p, "purged")
-		w.wantSetAside(b, "first")
+		w.wantSetAside(b, "later value")
 	})
 }
 
 func TestRebuildOfAClusterLeavesAPurgeToRecover(t *testing.T) {
 	cluster.play(t, func(w *world) {
-		f, saved := w.purgeAfterCopies(nil, "first")
+		f, saved := w.purgeAfterCopies(nil, "later value")
 		m := w.machines[0]
 		w.bucket = saved.bucket
 		w.dropDatabase()
 		deps := gateway.RebuildDeps{InPlace: true, FS: m.currentDisk(), Bucket: w.bucket, Store: w.database.Load()}
-		w.must(containing(checked(gateway.Rebuild(w.ctx, m.config(), deps))(w).Notes, "use `strandline recover` instead"))
+		for _, note := range []string{"use `strandline recover` instead", "how to import the later records"} {
+			deps.DryRun = !deps.DryRun
+			w.must(containing(checked(gateway.Rebuild(w.ctx, m.config(), deps))(w).Notes, note))
+		}
 		w.startNodes(w.machines...)
 		w.wantValues(f.classic, "purged")
-		w.require(m.shows("logs-set-aside") && m.stores("first"), "no copy is left")
+		w.require(m.shows("logs-set-aside") && m.stores("later value"), "no copy is left")
 	})
 }
 
@@ -467,6 +532,12 @@ func TestSingleNodeRepeatsAPurgeWithoutItsMarks(t *testing.T) {
 }
 
 func TestReturningDiskPurgesNothingThatAnotherHasWritten(t *testing.T) {
+	t.Run("with a claim", func(t *testing.T) { returnPurgedDisk(t, false) })
+	t.Run("without one", func(t *testing.T) { returnPurgedDisk(t, true) })
+}
+
+func returnPurgedDisk(t *testing.T, losesClaim bool) {
+	t.Helper()
 	eachStorage(t, func(t *testing.T, configs settings) {
 		t.Helper()
 		singleNode.play(t, func(w *world) {
@@ -486,6 +557,9 @@ func TestReturningDiskPurgesNothingThatAnotherHasWritten(t *testing.T) {
 			w.stopNodes(m)
 			m.crash(func(*mem.FS) *mem.FS { return original })
 			w.forgetClaim(m) // as with release 0.6.0, nothing then shows where the histories part
+			if losesClaim {
+				w.must(w.bucket.Delete(w.ctx, w.bucket.Keys("cluster/claim")...))
+			}
 			deps := gateway.RebuildDeps{InPlace: true, TakeOver: true, FS: m.currentDisk(), Bucket: w.bucket}
 			checked(gateway.Rebuild(w.ctx, m.config(), deps))(w)
 			w.startNodes(m)

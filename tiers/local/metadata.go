@@ -141,11 +141,12 @@ func (p *opening) yieldLater(gen tiers.HistoryGen) error {
 
 // ofOtherPurge reports whether a log has the current generation from a purge that the control database has lost.
 func (p *opening) ofOtherPurge(m metadata) (bool, error) {
-	switch {
-	case p.o.SetAside == nil || m.first == 0 || m.first == p.o.FirstEpoch:
+	if p.o.SetAside == nil || m.first == 0 || m.first == p.o.FirstEpoch {
 		return false, nil
-	case m.first > p.o.FirstEpoch: // a rebuild only estimates that epoch, but a repeated purge has it from a disk
-		return p.repeatedPurge()
+	}
+	// A repeated purge has its epoch from a disk. Otherwise a rebuild may only have estimated it.
+	if repeated, err := p.repeatedPurge(); repeated || err != nil || m.first > p.o.FirstEpoch {
+		return repeated, err
 	}
 	last, err := lastEpoch(p.o.FS, p.dir)
 	return last < p.o.FirstEpoch, err

@@ -42,7 +42,8 @@ func RepeatedPurge(
 		return false, err
 	}
 	var repeated generations // it can be ahead of the row, if two nodes repeat different purges
-	return json.Unmarshal(d.Body, &repeated) != nil || repeated[id.Index] >= gen, nil
+	corrupt := json.Unmarshal(d.Body, &repeated) != nil
+	return corrupt || repeated[id.Index] >= gen, nil
 }
 
 // repeatPurges stores the purges that only this node's directory shows. A log whose purge is not repeated is set aside
@@ -95,8 +96,8 @@ func (m *Member) checkLostPurges(ctx context.Context, disk Disk) error {
 	}
 	return advice.Recover(tiers.E(tiers.StaleFence, "join cluster", disk.Dir, "the control database is older than this "+
 		"data directory, and lacks the purge of %s: to keep the purge and the records that followed it, start no node "+
-		"and run `strandline recover` on this machine; to return to the older state instead, start this node with an "+
-		"empty data directory", human.Count(len(purges), "partition")))
+		"and run `strandline recover` on this machine; to get the purged records back instead, restore this node's "+
+		"data directory from the same time as the database, and keep the current one", human.Count(len(purges), "partition")))
 }
 
 // findLostPurges returns those purges of the selected partitions that the node may repeat. That deletes records, so the
@@ -118,8 +119,9 @@ func (m *Member) findLostPurges(
 			id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
 			purge, ok, err := disk.LastPurge(id)
 			if err != nil {
-				return nil, tiers.E(tiers.StorageFailed, "check for a lost purge", t.Name, "%w; repair the disk, or "+
-					"move that partition's directory out of the data directory", err)
+				return nil, tiers.E(tiers.StorageFailed, "check for a lost purge", disk.Dir, "partition %s/%d: %w; "+
+					"repair the disk, or else move that partition's directory away, which gives up this replica's "+
+					"records and any purge that only it shows", t.Name, p.Index, err)
 			}
 			if ok && purge.Gen > p.Gen && purge.At.UnixMilli() >= slices.Max(starts) {
 				purges[id] = purge

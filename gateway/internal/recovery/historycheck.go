@@ -91,8 +91,8 @@ func (c HistoryCheck) Run(ctx context.Context, found rebuild.History) (logs rebu
 		logs.Replaced = c.replacedLogs(ctx, own, found)
 	}
 	unseenStart := missedLastStart(own, instances, found.Claim)
-	for _, id := range found.Report.PurgedLogs() { // FollowDisk would delete what the other directory has written
-		if unseenStart && !slices.Contains(logs.Replaced, id) {
+	for _, id := range found.Report.PurgedLogs() { // FollowDisk would delete what another directory has written
+		if (unseenStart || found.Claim == nil) && !slices.Contains(logs.Replaced, id) {
 			logs.Replaced = append(logs.Replaced, id)
 		}
 		if slices.Contains(logs.Replaced, id) {
