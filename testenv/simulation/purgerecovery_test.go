@@ -410,7 +410,11 @@ func TestRepeatedPurgeKeepsACopyOfAHistoryThatHasContinued(t *testing.T) {
 					losePurge["lost"](f, saved)
 					w.applyRecover(w.newRecoverRun(saved.backup))
 					w.own.setLost(false)
-					w.startInTurn(0, 1, 2)
+					if purgedAgain {
+						w.startInTurn(0, 1, 2)
+					} else { // one log is open when the purge is repeated
+						w.startInTurn(1, 0, 2)
+					}
 					w.wantValues(f.classic, "first", "second")
 					w.require(others[0].stores("other value") && others[1].stores("other value"), "a copy is gone")
 				})

@@ -42,8 +42,10 @@ func RepeatedPurge(
 		return false, err
 	}
 	var repeated generations // it can be ahead of the row, if two nodes repeat different purges
-	corrupt := json.Unmarshal(d.Body, &repeated) != nil
-	return corrupt || repeated[id.Index] >= gen, nil
+	if json.Unmarshal(d.Body, &repeated) != nil {
+		return true, nil //nolint:nilerr // a corrupt document may have named the partition
+	}
+	return repeated[id.Index] >= gen, nil
 }
 
 // repeatPurges stores the purges that only this node's directory shows. A log whose purge is not repeated is set aside
