@@ -157,6 +157,23 @@ func TestNodeRefusesARollbackThatUndoesItsPurge(t *testing.T) {
 	})
 }
 
+// An unreadable log may be the only one with the purge, so its node must not answer the election without it.
+func TestUnreadableLogStopsAStartAfterARecovery(t *testing.T) {
+	cluster.play(t, func(w *world) {
+		f, saved := w.purgeAfterCopies(nil, "first", "second")
+		w.applyRecover(w.newRecoverRun(losePurge["lost"](f, saved)))
+		w.own.setLost(false)
+		m := w.machines[0]
+		name := m.glob("*-0/partition.metadata")[0]
+		w.must(m.currentDisk().Remove(name))
+		w.must(m.currentDisk().MkdirAll(name, 0o700))
+		w.rejected(w.refusalOf(m), "move that partition's directory away")
+		w.must(m.currentDisk().Rename(m.glob("*-0")[0], "/moved"))
+		w.startInTurn(0, 1, 2)
+		w.wantValues(f.classic, "first", "second")
+	})
+}
+
 // A recovery would not examine that directory, so a refusal could not be ended.
 func TestNodeWithALaterDiskStartsAfterARollback(t *testing.T) {
 	directed(t, func(w *world, a, b, c *machine) {
