@@ -103,6 +103,11 @@ func TestSuspensionStopsCompactionAndTheSweepButNotEviction(t *testing.T) {
 	if !recordsIn(b)[record{"replicated", 0}] {
 		t.Error("the sweep deleted a segment that arrived after the rebuild")
 	}
+	swept, _, err := s.Admin().LastSweep(t.Context())
+	must(t, err)
+	if swept.Error != "" || swept.Orphans.Count > 0 || swept.Unknown.Count == 0 {
+		t.Errorf("the sweep has not reported that segment as unknown: %+v", swept)
+	}
 	o, err := s.Broker().Owner("compacted", 0)
 	must(t, err)
 	if v := o.View(); v.LogStart != 0 || v.LocalLogStart != 4 {
