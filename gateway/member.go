@@ -105,7 +105,7 @@ func (n *Node) joinCluster(ctx context.Context) error {
 		Lease: n.c.Cluster.Lease, BalanceDelay: n.c.Cluster.BalanceDelay, SnapshotEvery: n.c.SnapshotInterval, Defaults: n.c.Topics.Defaults,
 		FirstLevel: format.Newest, ReplicationFactor: int16(n.c.Topics.DefaultReplicationFactor),
 		TakeOver: n.d.TakeOver || takeOver, Unchecked: n.pending.Err() != nil, AskPublished: n.askPublished,
-		Awaited: awaited,
+		Awaited: awaited, RepeatPurges: n.d.TakeOver,
 	}, disk)
 	if errors.Is(err, cluster.ErrOtherBucket) && errors.Is(unmarked, fs.ErrNotExist) { // nothing was taken over
 		_ = n.d.FS.Remove(marker) // it would only cause a verification

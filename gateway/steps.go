@@ -13,6 +13,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/control/sqlite"
 	"github.com/strandline-io/strandline/gateway/groups"
 	"github.com/strandline-io/strandline/gateway/internal/recovery"
 	"github.com/strandline-io/strandline/gateway/kafka"
@@ -29,8 +30,8 @@ func (n *Node) openSession(ctx context.Context) error {
 	if err := n.store.Surpass(ctx, 0, n.d.Now().UnixNano()); err != nil {
 		return err
 	}
-	if n.d.TakeOver && n.d.Store == nil {
-		if err := recovery.FollowDisk(ctx, n.store, tiers.NodeID(n.c.NodeID), n.d.FS, n.c.DataDir); err != nil {
+	if own, ok := n.store.(*sqlite.Store); ok && n.d.TakeOver && n.d.Store == nil {
+		if err := recovery.FollowDisk(ctx, own, tiers.NodeID(n.c.NodeID), n.d.FS, n.c.DataDir); err != nil {
 			return err
 		}
 	}

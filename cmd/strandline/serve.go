@@ -55,7 +55,8 @@ with --config, then the defaults. "strandline config print" shows the result.`,
 	addConfigFlags(cmd.Flags())
 	cmd.Flags().Lookup("create-bucket").Hidden = false
 	cmd.Flags().Lookup("auto-rebuild").Hidden = false
-	cmd.Flags().BoolVar(&takeOver, "take-over", false, "accept an outdated bucket and upload what it lacks; "+
+	cmd.Flags().BoolVar(&takeOver, "take-over", false, "accept an outdated bucket and upload what it lacks, "+
+		"and repeat the purges that only this data directory shows; "+
 		"on a single node, also claim one that another data directory used last, discarding what that one wrote; "+
 		"strandline recover can keep more records")
 	return cmd

@@ -36,10 +36,12 @@ func (w *world) purgeAfterCopies(configs settings, values ...string) (*fork, sto
 	return f, saved
 }
 
-func eachStorage(t *testing.T, test func(*testing.T, settings)) {
+func (d *deployment) playEachStorage(t *testing.T, story func(*world, settings)) {
 	t.Helper()
 	for _, objectFirst := range []string{"false", "true"} {
-		t.Run("objectFirst="+objectFirst, func(t *testing.T) { test(t, settings{"diskless.enable": objectFirst}) })
+		t.Run("objectFirst="+objectFirst, func(t *testing.T) {
+			d.play(t, func(w *world) { story(w, settings{"diskless.enable": objectFirst}) })
+		})
 	}
 }
 
@@ -65,13 +67,10 @@ func eachLostPurge(t *testing.T, size *deployment, test func(f *fork, backup *me
 	t.Helper()
 	for name, lose := range losePurge {
 		t.Run(name, func(t *testing.T) {
-			eachStorage(t, func(t *testing.T, configs settings) {
-				t.Helper()
-				size.play(t, func(w *world) {
-					f, saved := w.purgeAfterCopies(configs, "first", "second")
-					test(f, lose(f, saved))
-					w.equal(f.classic.row().Seal.Sealed(), configs["diskless.enable"] == "true")
-				})
+			size.playEachStorage(t, func(w *world, configs settings) {
+				f, saved := w.purgeAfterCopies(configs, "first", "second")
+				test(f, lose(f, saved))
+				w.equal(f.classic.row().Seal.Sealed(), configs["diskless.enable"] == "true")
 			})
 		})
 	}
@@ -113,47 +112,41 @@ func (s stores) returnDisks(machines ...*machine) {
 func TestNodesRepeatAPurgeInAnyOrder(t *testing.T) {
 	for _, order := range [][]int{{0, 1, 2}, {1, 0, 2}, {2, 1, 0}} {
 		t.Run(fmt.Sprint(order), func(t *testing.T) {
-			eachStorage(t, func(t *testing.T, configs settings) {
-				t.Helper()
-				cluster.play(t, func(w *world) {
-					f, saved := w.purgeAfterCopies(configs)
-					empty, first := w.stores().clone(), f.classic.row().FirstEpoch
-					w.startNodes(w.machines...)
-					w.produce(f.classic, "first", "second")
-					w.awaitCopies("second", w.machines...)
-					w.crashNodes(w.machines...)
-					saved.returnDisks(w.machines[0])
-					empty.returnDisks(w.machines[1])
-					w.applyRecover(w.newRecoverRun(losePurge["lost"](f, saved)))
-					w.own.setLost(false)
-					w.startInTurn(order...)
-					w.produce(f.classic, "next")
-					w.awaitInSync(f.classic, w.machines...)
-					for _, m := range w.machines {
-						w.elect(f.classic, m)
-						w.wantValues(f.classic, "first", "second", "next")
-						w.equal(m.stores("purged"), m == w.machines[0]) // it might have continued without the purge
-					}
-					w.equal(f.classic.row().FirstEpoch, first) // a consumer commits the epochs of the records
-				})
+			cluster.playEachStorage(t, func(w *world, configs settings) {
+				f, saved := w.purgeAfterCopies(configs)
+				empty, first := w.stores().clone(), f.classic.row().FirstEpoch
+				w.startNodes(w.machines...)
+				w.produce(f.classic, "first", "second")
+				w.awaitCopies("second", w.machines...)
+				w.crashNodes(w.machines...)
+				saved.returnDisks(w.machines[0])
+				empty.returnDisks(w.machines[1])
+				w.applyRecover(w.newRecoverRun(losePurge["lost"](f, saved)))
+				w.own.setLost(false)
+				w.startInTurn(order...)
+				w.produce(f.classic, "next")
+				w.awaitInSync(f.classic, w.machines...)
+				for _, m := range w.machines {
+					w.elect(f.classic, m)
+					w.wantValues(f.classic, "first", "second", "next")
+					w.equal(m.stores("purged"), m == w.machines[0]) // it might have continued without the purge
+				}
+				w.equal(f.classic.row().FirstEpoch, first) // a consumer commits the epochs of the records
 			})
 		})
 	}
 }
 
 func TestNodeRefusesARollbackThatUndoesItsPurge(t *testing.T) {
-	eachStorage(t, func(t *testing.T, configs settings) {
-		t.Helper()
-		cluster.play(t, func(w *world) {
-			f, saved := w.purgeAfterCopies(configs, "first", "second")
-			losePurge["rolled back"](f, saved)
-			w.must(containing(planText(w.applyRecover(w.newRecoverRun(nil))), "run it on a node before you start any"))
-			for _, m := range w.machines {
-				w.startRefused(m, "lacks the purge of 1 partition")
-			}
-			f.recoverAndStart(nil)
-			w.wantValues(f.classic, "first", "second")
-		})
+	cluster.playEachStorage(t, func(w *world, configs settings) {
+		f, saved := w.purgeAfterCopies(configs, "first", "second")
+		losePurge["rolled back"](f, saved)
+		w.must(containing(planText(w.applyRecover(w.newRecoverRun(nil))), "run it on a node before you start any"))
+		for _, m := range w.machines {
+			w.startRefused(m, "lacks the purge of 1 partition")
+		}
+		f.recoverAndStart(nil)
+		w.wantValues(f.classic, "first", "second")
 	})
 }
 
@@ -212,25 +205,22 @@ func TestRepeatedRecoveryAwaitsEveryReplica(t *testing.T) {
 
 // The first node to start has missed the purge, and so the cluster runs on without it.
 func TestLogsOfAPurgeAreSetAsideAfterAMissedRollback(t *testing.T) {
-	eachStorage(t, func(t *testing.T, configs settings) {
-		t.Helper()
-		cluster.play(t, func(w *world) {
-			f, saved := w.purgeAfterCopies(configs, "first", "second")
-			losePurge["rolled back"](f, saved)
-			saved.returnDisks(w.machines[2])
-			w.startInTurn(2, 0, 1)
-			w.produce(f.classic, "next")
-			w.wantRecords(f.classic, atOffsets(0, "purged", "next"))
-			w.awaitCopies("next", w.machines...)
-			w.must(containing(checked(w.machines[0].conditions())(w), "is undone, including classic/0"))
-			for _, m := range w.machines[:2] {
-				w.require(m.shows("logs-set-aside") && m.stores("second"), "%s has kept no copy", m.name)
-				w.equal(len(m.glob("*-0.before-*/h?")), 1)
-			}
-			w.must(w.machines[0].broker().Purge(w.ctx, "classic", broker.History{Gen: 1}))
-			w.sleep(lease)
-			w.require(containing(checked(w.machines[0].conditions())(w), "is undone") != nil, "the purge is still named")
-		})
+	cluster.playEachStorage(t, func(w *world, configs settings) {
+		f, saved := w.purgeAfterCopies(configs, "first", "second")
+		losePurge["rolled back"](f, saved)
+		saved.returnDisks(w.machines[2])
+		w.startInTurn(2, 0, 1)
+		w.produce(f.classic, "next")
+		w.wantRecords(f.classic, atOffsets(0, "purged", "next"))
+		w.awaitCopies("next", w.machines...)
+		w.must(containing(checked(w.machines[0].conditions())(w), "is undone, including classic/0"))
+		for _, m := range w.machines[:2] {
+			w.require(m.shows("logs-set-aside") && m.stores("second"), "%s has kept no copy", m.name)
+			w.equal(len(m.glob("*-0.before-*/h?")), 1)
+		}
+		w.must(w.machines[0].broker().Purge(w.ctx, "classic", broker.History{Gen: 1}))
+		w.sleep(lease)
+		w.require(containing(checked(w.machines[0].conditions())(w), "is undone") != nil, "the purge is still named")
 	})
 }
 
@@ -295,17 +285,14 @@ func TestLateNodeRepeatsNoPurgeAfterTheElection(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			eachStorage(t, func(t *testing.T, configs settings) {
-				t.Helper()
-				cluster.play(t, func(w *world) {
-					f, saved := w.continueWithoutPurge(configs)
-					w.uploadAll(f.classic, 2)
-					w.awaitCopies("continued value", w.machines[1:]...)
-					before(w, saved.backup)
-					w.startNodes(w.machines[0])
-					w.wantValues(f.classic, "purged", "continued value")
-					w.wantSetAside(w.machines[0], "second")
-				})
+			cluster.playEachStorage(t, func(w *world, configs settings) {
+				f, saved := w.continueWithoutPurge(configs)
+				w.uploadAll(f.classic, 2)
+				w.awaitCopies("continued value", w.machines[1:]...)
+				before(w, saved.backup)
+				w.startNodes(w.machines[0])
+				w.wantValues(f.classic, "purged", "continued value")
+				w.wantSetAside(w.machines[0], "second")
 			})
 		})
 	}
@@ -315,20 +302,17 @@ func TestLateNodeRepeatsNoPurgeAfterTheElection(t *testing.T) {
 func TestLogOfAnotherPurgeIsSetAside(t *testing.T) {
 	for _, values := range [][]string{nil, {"one"}, {"one", "two", "three"}} {
 		t.Run(fmt.Sprint(len(values)), func(t *testing.T) {
-			eachStorage(t, func(t *testing.T, configs settings) {
-				t.Helper()
-				cluster.play(t, func(w *world) {
-					f, _ := w.continueWithoutPurge(configs)
-					late := w.machines[0]
-					w.must(w.machines[1].broker().PurgeAcceptingLoss(w.ctx, "classic", broker.History{Gen: 1}))
-					w.produce(f.classic, values...)
-					w.startNodes(late)
-					w.awaitInSync(f.classic, w.machines...)
-					w.elect(f.classic, late)
-					w.produce(f.classic, "next")
-					w.wantValues(f.classic, append(values, "next")...)
-					w.wantSetAside(late, "second")
-				})
+			cluster.playEachStorage(t, func(w *world, configs settings) {
+				f, _ := w.continueWithoutPurge(configs)
+				late := w.machines[0]
+				w.must(w.machines[1].broker().PurgeAcceptingLoss(w.ctx, "classic", broker.History{Gen: 1}))
+				w.produce(f.classic, values...)
+				w.startNodes(late)
+				w.awaitInSync(f.classic, w.machines...)
+				w.elect(f.classic, late)
+				w.produce(f.classic, "next")
+				w.wantValues(f.classic, append(values, "next")...)
+				w.wantSetAside(late, "second")
 			})
 		})
 	}
@@ -337,14 +321,11 @@ func TestLogOfAnotherPurgeIsSetAside(t *testing.T) {
 func TestRecoveryRepeatsAPurgeWithoutLaterRecords(t *testing.T) {
 	eachSize(t, func(t *testing.T, size *deployment) {
 		t.Helper()
-		eachStorage(t, func(t *testing.T, configs settings) {
-			t.Helper()
-			size.play(t, func(w *world) {
-				f, saved := w.purgeAfterCopies(configs)
-				f.recoverAndStart(losePurge["lost"](f, saved))
-				w.produce(f.classic, "next")
-				w.wantRecords(f.classic, atOffsets(0, "next"))
-			})
+		size.playEachStorage(t, func(w *world, configs settings) {
+			f, saved := w.purgeAfterCopies(configs)
+			f.recoverAndStart(losePurge["lost"](f, saved))
+			w.produce(f.classic, "next")
+			w.wantRecords(f.classic, atOffsets(0, "next"))
 		})
 	})
 }
@@ -413,28 +394,25 @@ func TestRecoveryRepeatsNoPurgeOfAHistoryThatHasContinued(t *testing.T) {
 func TestRepeatedPurgeKeepsACopyOfAHistoryThatHasContinued(t *testing.T) {
 	for _, purgedAgain := range []bool{false, true} {
 		t.Run(fmt.Sprint("purgedAgain=", purgedAgain), func(t *testing.T) {
-			eachStorage(t, func(t *testing.T, configs settings) {
-				t.Helper()
-				cluster.play(t, func(w *world) {
-					f, saved := w.continueWithoutPurge(configs)
-					others := w.machines[1:]
-					if purgedAgain {
-						w.must(others[0].broker().PurgeAcceptingLoss(w.ctx, "classic", broker.History{Gen: 1}))
-					}
-					w.produce(f.classic, "other value")
-					w.awaitCopies("other value", others...)
-					w.crashNodes(others...)
-					losePurge["lost"](f, saved)
-					w.applyRecover(w.newRecoverRun(saved.backup))
-					w.own.setLost(false)
-					if purgedAgain {
-						w.startInTurn(0, 1, 2)
-					} else { // one log is open when the purge is repeated
-						w.startInTurn(1, 0, 2)
-					}
-					w.wantValues(f.classic, "first", "second")
-					w.require(others[0].stores("other value") && others[1].stores("other value"), "a copy is gone")
-				})
+			cluster.playEachStorage(t, func(w *world, configs settings) {
+				f, saved := w.continueWithoutPurge(configs)
+				others := w.machines[1:]
+				if purgedAgain {
+					w.must(others[0].broker().PurgeAcceptingLoss(w.ctx, "classic", broker.History{Gen: 1}))
+				}
+				w.produce(f.classic, "other value")
+				w.awaitCopies("other value", others...)
+				w.crashNodes(others...)
+				losePurge["lost"](f, saved)
+				w.applyRecover(w.newRecoverRun(saved.backup))
+				w.own.setLost(false)
+				if purgedAgain {
+					w.startInTurn(0, 1, 2)
+				} else { // one log is open when the purge is repeated
+					w.startInTurn(1, 0, 2)
+				}
+				w.wantValues(f.classic, "first", "second")
+				w.require(others[0].stores("other value") && others[1].stores("other value"), "a copy is gone")
 			})
 		})
 	}
@@ -471,32 +449,29 @@ func TestRepeatedPurgeSetsALongerLivedOneAside(t *testing.T) {
 func TestRecordedPurgeKeepsACopyOfAHistoryThatHasContinued(t *testing.T) {
 	for _, rebuilds := range []bool{false, true} {
 		t.Run(fmt.Sprint("rebuilds=", rebuilds), func(t *testing.T) {
-			eachStorage(t, func(t *testing.T, configs settings) {
-				t.Helper()
-				cluster.play(t, func(w *world) {
-					f, saved := w.purgeAfterCopies(configs, "first")
-					purged, others := w.stores().clone(), w.machines[1:]
-					saved.returnDisks(others...)
-					losePurge["rolled back"](f, saved)
-					w.startInTurn(1, 2)
-					w.produce(f.classic, "continued value", "and another")
-					w.awaitCopies("and another", others...)
-					w.crashNodes(others...)
-					w.sleep(lease)
-					w.bucket = purged.bucket
-					w.restoreDatabase(purged.database)
-					if rebuilds {
-						w.dropDatabase()
-						w.applyRecover(w.newRecoverRun(nil))
-						w.own.setLost(false)
-						w.forgetClaim(others[0]) // they are otherwise refused
-						w.forgetClaim(others[1])
-					}
-					w.startInTurn(0, 1, 2)
-					w.wantValues(f.classic, "first")
-					w.awaitInSync(f.classic, w.machines...)
-					w.require(others[0].stores("and another") && others[1].stores("and another"), "a copy is gone")
-				})
+			cluster.playEachStorage(t, func(w *world, configs settings) {
+				f, saved := w.purgeAfterCopies(configs, "first")
+				purged, others := w.stores().clone(), w.machines[1:]
+				saved.returnDisks(others...)
+				losePurge["rolled back"](f, saved)
+				w.startInTurn(1, 2)
+				w.produce(f.classic, "continued value", "and another")
+				w.awaitCopies("and another", others...)
+				w.crashNodes(others...)
+				w.sleep(lease)
+				w.bucket = purged.bucket
+				w.restoreDatabase(purged.database)
+				if rebuilds {
+					w.dropDatabase()
+					w.applyRecover(w.newRecoverRun(nil))
+					w.own.setLost(false)
+					w.forgetClaim(others[0]) // they are otherwise refused
+					w.forgetClaim(others[1])
+				}
+				w.startInTurn(0, 1, 2)
+				w.wantValues(f.classic, "first")
+				w.awaitInSync(f.classic, w.machines...)
+				w.require(others[0].stores("and another") && others[1].stores("and another"), "a copy is gone")
 			})
 		})
 	}
@@ -559,33 +534,30 @@ func TestReturningDiskPurgesNothingThatAnotherHasWritten(t *testing.T) {
 
 func returnPurgedDisk(t *testing.T, losesClaim bool) {
 	t.Helper()
-	eachStorage(t, func(t *testing.T, configs settings) {
-		t.Helper()
-		singleNode.play(t, func(w *world) {
-			f, saved := w.purgeAfterCopies(configs, "first", "second")
-			m := w.machines[0]
-			for range 10 { // until its leader epoch is the later one
-				w.startNodes(m)
-				w.produce(f.classic, "more")
-				w.stopNodes(m)
-			}
-			original := m.currentDisk().KillCopy()
-			w.wipeNodes(m)
-			w.bucket = saved.bucket
-			f.recoverAndStart(nil)
-			w.produce(f.classic, "next")
-			w.uploadAll(f.classic, 2)
-			w.stopNodes(m)
-			m.crash(func(*mem.FS) *mem.FS { return original })
-			w.forgetClaim(m) // as with release 0.6.0, nothing then shows where the histories part
-			if losesClaim {
-				w.must(w.bucket.Delete(w.ctx, w.bucket.Keys("cluster/claim")...))
-			}
-			deps := gateway.RebuildDeps{InPlace: true, TakeOver: true, FS: m.currentDisk(), Bucket: w.bucket}
-			checked(gateway.Rebuild(w.ctx, m.config(), deps))(w)
+	singleNode.playEachStorage(t, func(w *world, configs settings) {
+		f, saved := w.purgeAfterCopies(configs, "first", "second")
+		m := w.machines[0]
+		for range 10 { // until its leader epoch is the later one
 			w.startNodes(m)
-			w.wantRecords(f.classic, atOffsets(0, "purged", "next"))
-			w.wantSetAside(m, "second")
-		})
+			w.produce(f.classic, "more")
+			w.stopNodes(m)
+		}
+		original := m.currentDisk().KillCopy()
+		w.wipeNodes(m)
+		w.bucket = saved.bucket
+		f.recoverAndStart(nil)
+		w.produce(f.classic, "next")
+		w.uploadAll(f.classic, 2)
+		w.stopNodes(m)
+		m.crash(func(*mem.FS) *mem.FS { return original })
+		w.forgetClaim(m) // as with release 0.6.0, nothing then shows where the histories part
+		if losesClaim {
+			w.must(w.bucket.Delete(w.ctx, w.bucket.Keys("cluster/claim")...))
+		}
+		deps := gateway.RebuildDeps{InPlace: true, TakeOver: true, FS: m.currentDisk(), Bucket: w.bucket}
+		checked(gateway.Rebuild(w.ctx, m.config(), deps))(w)
+		w.startNodes(m)
+		w.wantRecords(f.classic, atOffsets(0, "purged", "next"))
+		w.wantSetAside(m, "second")
 	})
 }

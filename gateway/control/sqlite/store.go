@@ -2,6 +2,7 @@ package sqlite
 
 import (
 	"cmp"
+	"context"
 	"encoding/hex"
 	"errors"
 	"io"
@@ -154,6 +155,14 @@ func (s *Store) release() error {
 	}
 	vfs.Unregister(s.vfs)
 	return errors.Join(err, s.lock.Close())
+}
+
+// RepeatPurge is Purge for a history that a local log has already begun, and whose epochs edit therefore sets. It does
+// nothing unless edit raises Partition.Gen.
+func (s *Store) RepeatPurge(
+	ctx context.Context, ses control.Session, id tiers.PartitionID, edit func(control.Partition) control.Partition,
+) error {
+	return sqlstore.RepeatPurge(ctx, &s.operations, ses, id, edit)
 }
 
 // Close rejects new work, waits for the current transaction and closes the file. It is

@@ -112,9 +112,6 @@ func (m *Member) registerWithBucket(ctx context.Context, disk Disk) error {
 	if err != nil {
 		return err
 	}
-	if err := m.checkLostPurges(ctx, disk); err != nil {
-		return err
-	}
 	first := !m.State().anyRunning()
 	if err := m.register(ctx, disk); err != nil {
 		return err
@@ -174,6 +171,9 @@ func (s *State) admit(n *Node, disk Disk, process string) error {
 // register takes over the node's entry. The lock on the data directory proves that a previous
 // process on the same disk has ended. A process on another disk must first lose its lease.
 func (m *Member) register(ctx context.Context, disk Disk) error {
+	if err := m.checkLostPurges(ctx, disk); err != nil {
+		return err
+	}
 	elsewhere := func(n Node) bool { return n.ID == m.o.Node && !disk.isCurrent(&n) }
 	if err := m.awaitHeartbeats(ctx, elsewhere); err != nil {
 		return err
@@ -188,6 +188,7 @@ func (m *Member) register(ctx context.Context, disk Disk) error {
 			return err
 		}
 		n.Process, n.Rack, n.Version, n.Applied = m.process, m.o.Rack, m.o.Version, Progress{}
+		n.IdleSince = cmp.Or(n.IdleSince, n.Renewed)
 		n.Renewed, n.Lease, n.Confirmed = s.record.Now, m.o.Lease, s.Verified
 		n.Bucket, n.Unchecked = stale.Location(m.o.Bucket), m.o.Unchecked
 		s.setStatus(n, Offline)
@@ -215,7 +216,7 @@ func (m *Member) openSession(ctx context.Context, disk Disk) (err error) {
 	if err := m.awaitHeartbeats(ctx, func(n Node) bool { return n.Status == Online }); err != nil {
 		return err
 	}
-	if err := m.repeatPurges(ctx, disk); err != nil {
+	if err := m.repeatPurges(ctx, disk, previous); err != nil {
 		return err
 	}
 	diskLost := !disk.isCurrent(&previous) && (previous.Disk != "" || !disk.Known && !m.State().EmptyDisks)
@@ -278,6 +279,7 @@ func (m *Member) Serve(ctx context.Context, at control.NodeInfo) error {
 	}
 	return m.updateSelf(ctx, func(s *State, n *Node) {
 		n.Kafka, n.Peer, n.Listeners, n.Flushed = at.Kafka, at.Peer, at.Listeners, false
+		n.IdleSince = time.Time{}
 		m.lease.status.Store(Online)
 		s.setStatus(n, Online)
 	})

@@ -46,6 +46,8 @@ type Options struct {
 	FirstLevel format.Level
 	// TakeOver accepts a bucket that lacks some of the cluster's writes, unless another node uses another bucket.
 	TakeOver bool
+	// RepeatPurges allows the node to repeat the purges that a rolled-back database lacks.
+	RepeatPurges bool
 	// Awaited has the nodes that have not started since a recovery, so that their lost disks are no further loss.
 	Awaited []tiers.NodeID
 	// Unchecked joins without using the bucket (see Inspection.Vouchers). Bucket must then fail until

@@ -1,8 +1,9 @@
 package cluster
 
 // A purge can be lost with the database and the bucket. A recovery does not see all disks, so the first replica that
-// has the purge repeats it when its node joins, while the partition still awaits its replicas (N14). Otherwise the
-// purged records would return in place of those that followed them.
+// has the purge repeats it when its node joins, unless the partition has had a leader without it (N14). Otherwise the
+// purged records would return in place of those that followed them. After a rollback that no recovery has followed,
+// the operator must ask for that, because the rollback may have been meant to undo the purge.
 
 import (
 	"cmp"
@@ -48,25 +49,46 @@ func RepeatedPurge(
 	return repeated[id.Index] >= gen, nil
 }
 
+// lastStarts returns the last starts of the stores that can have preceded a write to a partition, or none if a purge of
+// it must not be repeated.
+type lastStarts func(*State, control.Partition) compare.Starts
+
+// lostPurge is a purge that a node may repeat, since it has followed some starts.
+type lostPurge struct {
+	Purge
+	follows compare.Starts
+}
+
 // repeatPurges stores the purges that only this node's directory shows. A log whose purge is not repeated is set aside
-// when it opens.
-func (m *Member) repeatPurges(ctx context.Context, disk Disk) error {
-	now := m.State()
-	purges, err := m.findLostPurges(ctx, disk, now.Claim.Follows, now.awaitsFirstLeader)
+// when it opens. previous is the node's entry from before this start.
+func (m *Member) repeatPurges(ctx context.Context, disk Disk, previous Node) error {
+	starts := (*State).startsBeforeRecovery
+	if m.o.RepeatPurges && previous.Disk == disk.ID {
+		starts = func(s *State, p control.Partition) compare.Starts {
+			if starts := s.startsBeforeRecovery(p); starts != nil {
+				return starts
+			}
+			return s.startsBeforeLeaders(p, disk, m.o.Lease)
+		}
+	}
+	purges, err := m.findLostPurges(ctx, disk, starts)
 	if err != nil || len(purges) == 0 {
 		return err
 	}
 	if err := m.recordRepeats(ctx, purges); err != nil { // first, because the other replicas act on the rows at once
 		return err
 	}
+	skipped := m.State().skippedSince(disk.Witness.Skipped) // a log that opens subtracts them from its row's epoch
 	var repeated []string
 	_, err = m.edit(ctx, nil, func(s *State, topics []control.Topic) error {
 		repeated = nil
 		for _, t := range topics {
 			for i, p := range t.Partitions {
 				purge := purges[tiers.PartitionID{Topic: t.ID, Index: p.Index}]
-				if purge.Gen > p.Gen && s.awaitsFirstLeader(t, p) {
-					t.Partitions[i] = afterPurge(p, purge)
+				if purge.Gen > p.Gen && slices.Equal(starts(s, p), purge.follows) { // no leader has come meanwhile
+					p = purge.Repeat(awaitReplicas(p)) // any of them may have the most of the new history
+					p.Epoch = control.SkipEpoch(p.Epoch, skipped)
+					t.Partitions[i] = p
 					repeated = append(repeated, tiers.TopicPartition{Topic: t.Name, Partition: p.Index}.String())
 				}
 			}
@@ -74,48 +96,110 @@ func (m *Member) repeatPurges(ctx context.Context, disk Disk) error {
 		return nil
 	})
 	if err == nil && len(repeated) > 0 {
-		m.o.Log.Warn("repeated purges that the recovered control database lacked", "partitions", repeated)
+		m.o.Log.Warn("repeated purges that the control database lacked", "partitions", repeated)
 	}
 	return err
 }
 
-// checkLostPurges refuses the first start on a rolled-back database and bucket while a recovery could still repeat a
-// purge. After that start, the purged records would return for good.
+// checkLostPurges refuses a start on a rolled-back database and bucket while a purge could still be repeated. After
+// that start, the purged records would return for good.
 func (m *Member) checkLostPurges(ctx context.Context, disk Disk) error {
 	s := m.State()
-	claim, entry := s.Claim.Remembered(), *cmp.Or(s.Node(m.o.Node), &Node{})
-	if entry.Disk != disk.ID { // a recovery examines only a directory that the database knows
+	entry := *cmp.Or(s.Node(m.o.Node), &Node{})
+	found, rolledBack := s.examine(disk, entry)
+	if m.o.RepeatPurges || entry.Disk != disk.ID || found.Doubted <= disk.Stamp {
 		return nil
 	}
-	_, rolledBack := s.examine(disk, entry)
-	if !rolledBack || claim == nil || s.anyRunning() {
-		return nil
+	if !rolledBack { // a power failure looks the same, and after that one unreadable log must not stop the node
+		disk = disk.withoutUnreadablePurges()
 	}
-	exists := func(t control.Topic, _ control.Partition) bool { return !t.Deleted() }
-	purges, err := m.findLostPurges(ctx, disk, compare.Starts{claim.LastStart()}, exists)
+	purges, err := m.findLostPurges(ctx, disk, func(s *State, p control.Partition) compare.Starts {
+		if s.startsBeforeRecovery(p) != nil { // the operator has agreed
+			return nil
+		}
+		return s.startsBeforeLeaders(p, disk, m.o.Lease)
+	})
 	if err != nil || len(purges) == 0 {
 		return err
 	}
-	return advice.Recover(tiers.E(tiers.StaleFence, "join cluster", disk.Dir, "the control database is older than this "+
-		"data directory, and lacks the purge of %s: to keep the purge and the records that followed it, start no node "+
-		"and run `strandline recover` on this machine; to get the purged records back instead, restore this node's "+
-		"data directory from the same time as the database, and keep the current one", human.Count(len(purges), "partition")))
+	// A recovery judges all partitions by the last start.
+	last, recoverable := compare.Starts{s.Claim.Remembered().LastStart()}, !s.anyRunning()
+	for _, purge := range purges {
+		recoverable = recoverable && purge.isAfter(last, disk)
+	}
+	command, remedy := "serve --take-over", "start this node once with `strandline serve --take-over`"
+	if recoverable {
+		command, remedy = "recover", "start no node and run `strandline recover` on this machine"
+	}
+	return advice.Next(command, tiers.E(tiers.StaleFence, "join cluster", disk.Dir, "the control database is older than "+
+		"this data directory, and lacks the purge of %s: to keep the purge and the records that followed it, %s; to get "+
+		"the purged records back instead, restore this node's data directory from the same time as the database, and "+
+		"keep the current one", human.Count(len(purges), "partition"), remedy))
 }
 
-// findLostPurges returns those purges of the selected partitions that the node may repeat. That deletes records, so the
-// stores must not have run on without the purge: the directory has seen their last starts, and was purged after those.
+func (d Disk) withoutUnreadablePurges() Disk {
+	if read := d.LastPurge; read != nil {
+		d.LastPurge = func(id tiers.PartitionID) (Purge, bool, error) {
+			purge, ok, err := read(id)
+			return purge, ok && err == nil, nil
+		}
+	}
+	return d
+}
+
+// startsBeforeRecovery is the lastStarts of the partitions that have had no leader since a recovery.
+func (s *State) startsBeforeRecovery(p control.Partition) compare.Starts {
+	if !p.Placement.Rebuilt {
+		return nil
+	}
+	return s.Claim.Follows
+}
+
+// startsBeforeLeaders is the lastStarts of a take-over with a directory. Whoever led p last is still its leader or in
+// sync, and could serve for a lease after its last renewal.
+func (s *State) startsBeforeLeaders(p control.Partition, disk Disk, lease time.Duration) compare.Starts {
+	var until time.Time
+	for _, id := range union(nodeIDs{p.Leader}, p.InSync) {
+		n := s.Node(id)
+		if n == nil {
+			return nil
+		}
+		if end := cmp.Or(n.IdleSince, n.Renewed).Add(max(n.Lease, lease)); end.After(until) {
+			until = end
+		}
+	}
+	own := s.Claim.Remembered()
+	if own == nil || disk.Claim == nil || until.After(s.record.Now) {
+		return nil
+	}
+	starts := own.Marks.LastBefore(until)
+	if len(starts) == 0 || own.Outran(disk.Claim, starts[0]) {
+		return nil
+	}
+	return starts
+}
+
+// isAfter reports whether a directory has seen some starts, and was purged after them.
+func (purge Purge) isAfter(starts compare.Starts, disk Disk) bool {
+	return disk.Claim.Saw(starts) && purge.At.UnixMilli() >= slices.Max(starts)
+}
+
+// findLostPurges returns the purges that the node may repeat. That deletes records, so the partition must not have run
+// on without the purge.
 func (m *Member) findLostPurges(
-	ctx context.Context, disk Disk, starts compare.Starts, selected func(control.Topic, control.Partition) bool,
-) (map[tiers.PartitionID]Purge, error) {
-	purges := map[tiers.PartitionID]Purge{}
-	if disk.LastPurge == nil || !disk.Claim.Saw(starts) {
+	ctx context.Context, disk Disk, starts lastStarts,
+) (map[tiers.PartitionID]lostPurge, error) {
+	purges := map[tiers.PartitionID]lostPurge{}
+	if disk.LastPurge == nil {
 		return purges, nil
 	}
 	topics, err := m.o.Store.Topics(ctx)
+	s := m.State()
 	for _, t := range topics {
 		for _, p := range t.Partitions {
-			// The election would not ask another node, and so would assign the offsets of its records again.
-			if !selected(t, p) || !slices.Contains(p.Replicas, m.o.Node) {
+			follows := starts(s, p)
+			// The election would not ask a node without a replica, and so would assign the offsets of its records again.
+			if len(follows) == 0 || t.Deleted() || !slices.Contains(p.Replicas, m.o.Node) {
 				continue
 			}
 			id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
@@ -125,22 +209,24 @@ func (m *Member) findLostPurges(
 					"repair the disk, or else move that partition's directory away, which gives up this replica's "+
 					"records and any purge that only it shows", t.Name, p.Index, err)
 			}
-			if ok && purge.Gen > p.Gen && purge.At.UnixMilli() >= slices.Max(starts) {
-				purges[id] = purge
+			if ok && purge.Gen > p.Gen && purge.isAfter(follows, disk) {
+				purges[id] = lostPurge{purge, follows}
 			}
 		}
 	}
 	return purges, err
 }
 
-// recordRepeats stores what RepeatedPurge reads, and requests a snapshot with it.
-func (m *Member) recordRepeats(ctx context.Context, purges map[tiers.PartitionID]Purge) error {
+// recordRepeats stores what RepeatedPurge and startsBeforeRecovery read, and requests a snapshot with it.
+func (m *Member) recordRepeats(ctx context.Context, purges map[tiers.PartitionID]lostPurge) error {
 	documents, ok := m.o.Store.(control.DocumentStore)
 	if !ok {
 		return tiers.E(tiers.InvalidConfig, "repeat a purge", "", "the control database store does not support documents")
 	}
 	topics := map[tiers.TopicID]generations{}
+	var follows compare.Starts
 	for id, purge := range purges {
+		follows = append(follows, purge.follows...)
 		if topics[id.Topic] == nil {
 			topics[id.Topic] = generations{}
 		}
@@ -160,17 +246,26 @@ func (m *Member) recordRepeats(ctx context.Context, purges map[tiers.PartitionID
 			return err
 		}
 	}
-	_, err := m.insist(ctx, func(s *State) error { s.SnapshotsWanted++; return nil })
+	all, err := m.o.Store.Topics(ctx)
+	if err != nil {
+		return err
+	}
+	_, err = m.insist(ctx, func(s *State) error {
+		s.SnapshotsWanted++
+		if !slices.ContainsFunc(all, hasRebuilt) { // after a take-over, another replica may have a still later purge
+			s.Claim.Follows = slices.Compact(slices.Sorted(slices.Values(follows)))
+		}
+		return nil
+	})
 	return err
 }
 
-// awaitsFirstLeader reports whether nothing can have been written to p since the recovery.
-func (s *State) awaitsFirstLeader(t control.Topic, p control.Partition) bool {
-	return p.Placement.Rebuilt && s.Claim.Follows != nil && !t.Deleted()
+func hasRebuilt(t control.Topic) bool {
+	return slices.ContainsFunc(t.Partitions, func(p control.Partition) bool { return p.Placement.Rebuilt })
 }
 
-// afterPurge returns p in the history of a local log. The new leader epoch voids the answers to its election.
-func afterPurge(p control.Partition, purge Purge) control.Partition {
+// Repeat returns p in the history that the purge began. The new leader epoch voids the answers to an election.
+func (purge Purge) Repeat(p control.Partition) control.Partition {
 	p.Gen, p.LogStart, p.FirstEpoch, p.Epoch = purge.Gen, 0, purge.First, max(p.Epoch, purge.Last)+1
 	p.Seal, _ = p.Seal.AfterPurge(purge.Last) // all object-first records have one epoch; a pending switch stays so
 	return p

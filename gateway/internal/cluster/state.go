@@ -57,8 +57,9 @@ type Claim struct {
 	History string `json:"history,omitempty"`
 	// Ran is compare.Progress.Ran, by the database's clock. Release 0.6.0 drops it too.
 	Ran int64 `json:"ran,omitempty"`
-	// Follows has the last starts of the stores from which a recovery has rebuilt the database. While it is set, no
-	// partition with Placement.Rebuilt has had a leader since. It is therefore dropped before awaitReplicas is used.
+	// Follows has the last starts of the stores from which a recovery has rebuilt the database, or those that preceded
+	// the purges of a take-over. While it is set, no partition with Placement.Rebuilt has had a leader since. It is
+	// therefore dropped before a partition with a lost disk awaits its replicas.
 	Follows compare.Starts `json:"follows,omitempty"`
 }
 
@@ -89,6 +90,8 @@ type Node struct {
 	Drained bool          `json:"drained"`
 	Renewed time.Time     `json:"renewed"`
 	Lease   time.Duration `json:"lease_ns"` // zero once the process has stopped
+	// IdleSince is the last renewal of an earlier process, as long as no later one has come online.
+	IdleSince time.Time `json:"idle_since,omitzero"`
 	// Flushed means that the node's logs were closed cleanly, and that it has not been online since.
 	Flushed bool `json:"flushed,omitempty"`
 

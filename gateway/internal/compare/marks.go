@@ -4,6 +4,7 @@ package compare
 // docs/internals/format/control-objects.md has the format.
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -192,6 +193,34 @@ func (c *Claim) LastStart() int64 {
 		return 0
 	}
 	return marks[len(marks)-1].last
+}
+
+// LastBefore returns the last start that precedes a time, or none if that is unknown. Of a joined mark, it returns the
+// last start even if that is later.
+func (all Marks) LastBefore(t time.Time) Starts {
+	for _, m := range slices.Backward(all.list) {
+		if m.first < t.UnixMilli() {
+			return Starts{m.last}
+		}
+	}
+	return nil
+}
+
+// Outran reports whether c has run on from a start for longer than another history had at its next one. That start has
+// then been on a copy, which lacks what c has written since.
+func (c *Claim) Outran(other *Claim, start int64) bool {
+	theirs := other.Marks.ranUntilNext(start)
+	return theirs > 0 && cmp.Or(c.Marks.ranUntilNext(start), c.Reached.Ran) > theirs
+}
+
+// ranUntilNext returns the Progress.Ran that the next start after another has found, or 0.
+func (all Marks) ranUntilNext(start int64) int64 {
+	for _, m := range all.list[slices.IndexFunc(all.list, mark{last: start}.endsWith)+1:] {
+		if m.began.Ran > 0 && m.last > start {
+			return m.began.Ran
+		}
+	}
+	return 0
 }
 
 // Saw reports whether c, which may be nil, is certain to have the marks of all of some starts. It is false for none.

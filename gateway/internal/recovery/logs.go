@@ -9,6 +9,8 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/control/sqlite"
+	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
@@ -57,7 +59,7 @@ func scanLogs(
 }
 
 // FollowDisk advances the control database to the newest history generations and leader epochs in the local logs.
-func FollowDisk(ctx context.Context, store control.Store, node tiers.NodeID, files fsys.FS, dir string) error {
+func FollowDisk(ctx context.Context, store *sqlite.Store, node tiers.NodeID, files fsys.FS, dir string) error {
 	logs, unread, err := scanLogs(files, dir)
 	if err != nil {
 		return err
@@ -75,17 +77,37 @@ func FollowDisk(ctx context.Context, store control.Store, node tiers.NodeID, fil
 				return tiers.E(tiers.StorageFailed, opScan, dir, "%w", err)
 			}
 			newest = max(newest, logs[id].Epoch)
-			for next := p.Gen + 1; next <= logs[id].History; next++ {
-				if session == (control.Session{}) {
-					if session, err = store.OpenSession(ctx, node); err != nil {
-						return err
-					}
-				}
-				if _, err := store.Purge(ctx, session, t.ID, map[int32]tiers.HistoryGen{p.Index: next}); err != nil {
-					return err
-				}
+			if logs[id].History <= p.Gen {
+				continue
+			}
+			purge, err := lastPurge(files, dir, id, logs[id], p.Epoch+1)
+			if err == nil && session == (control.Session{}) {
+				session, err = store.OpenSession(ctx, node)
+			}
+			if err == nil {
+				err = store.RepeatPurge(ctx, session, id, purge.Repeat)
+			}
+			if err != nil {
+				return err
 			}
 		}
 	}
 	return store.Surpass(ctx, newest, 0)
+}
+
+// lastPurge returns the purge that began a log's history. Where the directory does not show its leader epoch, next
+// stands in.
+func lastPurge(
+	files fsys.FS, dir string, id tiers.PartitionID, log compare.Log, next tiers.LeaderEpoch,
+) (cluster.Purge, error) {
+	purge, ok, err := local.LastPurge(files, broker.PartitionDir(dir, id))
+	switch {
+	case err != nil:
+		return cluster.Purge{}, tiers.E(tiers.StorageFailed, opScan, dir, "%w", err)
+	case ok && purge.Gen == log.History:
+		return cluster.Purge(purge), nil
+	case log.Epoch == tiers.NoEpoch:
+		return cluster.Purge{Gen: log.History, First: next, Last: next}, nil
+	}
+	return cluster.Purge{Gen: log.History, First: min(next, log.Epoch), Last: log.Epoch}, nil
 }

@@ -280,6 +280,11 @@ func (s *Survey) readDatabase(ctx context.Context) error {
 		s.fault = "the index of its write-ahead log cannot be decoded"
 		return nil
 	}
+	for id, p := range partitionsOf(s.state) { // the WAL learns of a purge only from the next leader
+		if log, ok := s.inWAL[id]; ok && log.Gen < p.Gen {
+			s.inWAL[id] = wal.StoredLog{Gen: p.Gen, Seal: p.Seal}
+		}
+	}
 	s.commits, _ = wal.LastStored(checkpoint, entries) // StoredLogs has decoded them
 	s.noteOutdated(s.unrecordedSeals())
 	return err

@@ -325,6 +325,24 @@ func (s *Store) Purge(ctx context.Context, ses control.Session, id tiers.TopicID
 	})
 }
 
+// RepeatPurge replaces a partition's row with one in a later history, with the effects of Purge.
+func RepeatPurge(
+	ctx context.Context, s *Store, ses control.Session, id tiers.PartitionID, edit func(control.Partition) control.Partition,
+) error {
+	_, err := s.updateTopic(ctx, opPurge, ses, id.Topic, func(tx txn, t *control.Topic) (bool, error) {
+		if id.Index < 0 || int(id.Index) >= len(t.Partitions) {
+			return false, tiers.E(tiers.UnknownTopicOrPartition, opPurge, t.Name, "partition %d does not exist", id.Index)
+		}
+		p := edit(t.Partitions[id.Index])
+		if p.Gen <= t.Partitions[id.Index].Gen {
+			return false, nil
+		}
+		t.Partitions[id.Index] = p
+		return true, savePurge(tx, id.Topic, p)
+	})
+	return err
+}
+
 // savePurge stores the new history of p, and ends the segments and committed offsets of the earlier ones.
 func savePurge(tx txn, id tiers.TopicID, p control.Partition) error {
 	const (
