@@ -159,7 +159,8 @@ func (r *recoverer) localDisk() (tiers.NodeID, *cluster.Disk) {
 	if r.c.DataDir == "" || err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
 	}
-	return tiers.NodeID(id.Node), &cluster.Disk{ID: id.Disk, Stamp: id.Stamp, Witness: id.Witness}
+	claim, _ := recovery.ReadHistory(r.d.FS, r.c.DataDir) // the check of the histories reports an unreadable one
+	return tiers.NodeID(id.Node), &cluster.Disk{ID: id.Disk, Stamp: id.Stamp, Witness: id.Witness, Claim: claim}
 }
 
 func (r *recoverer) openDirectory(ctx context.Context, site *recovery.Site) error {

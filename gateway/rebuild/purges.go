@@ -49,7 +49,7 @@ func (r *run) outlookOfPurge() string {
 	const undone = "the purged records return, and the nodes set their logs aside"
 	switch {
 	case r.opts.Recovering:
-		return "the offsets that are reported here precede that purge, and no longer apply if a node repeats it"
+		return "any offsets that are reported for it precede that purge, and no longer apply if a node repeats it"
 	case r.opts.DryRun:
 		return undone + ", unless you use `strandline recover` instead"
 	}

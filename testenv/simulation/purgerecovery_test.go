@@ -11,6 +11,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/control/model"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
@@ -358,7 +359,7 @@ func TestInterruptedRecoveryRepeatsThePurge(t *testing.T) {
 
 // The late disk has the later leader epoch, but its purge must not delete what the others have acknowledged without it.
 func TestRecoveryRepeatsNoPurgeOfAHistoryThatHasContinued(t *testing.T) {
-	for _, losesBucket := range []bool{false, true} { // only the database then has the start without that disk
+	for _, losesBucket := range []bool{false, true} { // only the other store has the start without that disk
 		t.Run(fmt.Sprint("losesBucket=", losesBucket), func(t *testing.T) {
 			directed(t, func(w *world, late, b, c *machine) {
 				p := w.createOn("classic", nil, b, c, late)
@@ -378,6 +379,10 @@ func TestRecoveryRepeatsNoPurgeOfAHistoryThatHasContinued(t *testing.T) {
 				run := recoverOn(late, nil)
 				if losesBucket {
 					w.bucket, run.backup = memory.New(), backup
+				} else {
+					w.wantRecoveryToAwait("node 1", late)
+					w.database.Store(model.New(model.Options{}))
+					run.on = b
 				}
 				w.applyRecover(run)
 				w.own.setLost(false)

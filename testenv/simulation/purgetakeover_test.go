@@ -12,6 +12,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
@@ -65,7 +66,8 @@ func TestTakeOverRepeatsAPurgeAfterAnotherNodeHasStarted(t *testing.T) {
 				w.wantTakeOverAdvice(a)
 				w.wantTakeOverAdvice(b)
 				w.takeOverOnce(b)
-				if w.startNodes(a); stops {
+				w.startNodes(a)
+				if stops {
 					w.startNodes(c)
 				}
 				w.produce(p, "next")
@@ -175,7 +177,8 @@ func TestTakeOverRepeatsNoPurgeOfAHistoryThatHasContinued(t *testing.T) {
 					w.sleep(time.Minute)
 				}
 				copyFile(late, late, late.glob("*-0/partition.metadata")[0]) // its time then proves nothing
-				if w.takeOverOnce(late); stops {
+				w.takeOverOnce(late)
+				if stops {
 					w.startNodes(others...)
 				}
 				w.wantValues(f.classic, "purged", "continued value")
@@ -196,7 +199,8 @@ func TestTakeOverOfASingleNodeRepeatsAPurge(t *testing.T) {
 				for _, file := range []string{gateway.ControlFile, gateway.ControlFile + "-wal"} {
 					w.must(fsys.WriteFileAtomic(disk, dir+file, checked(fsys.ReadFile(saved.disks[0], dir+file))(w), 0o600))
 				}
-				if file := m.glob("*-0/partition.metadata")[0]; name == "0.6.0" {
+				file := m.glob("*-0/partition.metadata")[0]
+				if name == "0.6.0" {
 					text, _, _ := strings.Cut(string(checked(fsys.ReadFile(disk, file))(w)), "first_epoch")
 					w.must(fsys.WriteFileAtomic(disk, file, []byte(text), 0o600))
 				}
@@ -275,4 +279,50 @@ func TestTakeOverRepeatsAPurgeAfterLaterElections(t *testing.T) {
 			})
 		})
 	}
+}
+
+func replaceWith[T any](value T) func(T) T { return func(T) T { return value } }
+
+// Release 0.6.0 leaves no mark, so the last one before its leader is from before the rollback.
+func TestTakeOverRepeatsNoPurgeAfterAnUnmarkedStart(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p, older := w.purgeOn(settings{"min.insync.replicas": "1"}, a, b)
+		w.produce(p, "first")
+		w.restoreSharedStores(older)
+		older.returnDisks(b, c)
+		held, _, err := control.ReadClaim(w.ctx, w.bucket)
+		w.must(err)
+		w.startInTurn(1)
+		w.produce(p, "continued value")
+		w.stopNodes(b)
+		checked(control.UpdateMarks(w.ctx, w.bucket, held.Generation, replaceWith(held.History().Marks)))(w)
+		w.unmarkDatabase()
+		w.forgetClaim(b)
+		w.sleep(time.Minute)
+		w.startInTurn(2)
+		w.takeOverOnce(a)
+		w.startNodes(b)
+		w.wantValues(p, "purged", "continued value")
+	})
+}
+
+func TestTakeOverRepeatsAPurgeAfterTheLeaderHasLostItsDisk(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p := w.createOn("classic", settings{"min.insync.replicas": "1"}, a, b)
+		w.produce(p, "purged")
+		w.uploadAll(p, 1)
+		w.stopNodes(b)
+		w.awaitInSync(p, a)
+		older := w.stores().clone()
+		w.startNodes(b)
+		w.awaitInSync(p, a, b)
+		w.must(a.broker().Purge(w.ctx, "classic", broker.History{Gen: 1}))
+		w.produce(p, "first")
+		w.restoreSharedStores(older)
+		w.wipeNodes(a)
+		w.startInTurn(2, 0)
+		w.wantTakeOverAdvice(b)
+		w.takeOverOnce(b)
+		w.wantValues(p, "first")
+	})
 }

@@ -220,6 +220,11 @@ func (m *Member) openSession(ctx context.Context, disk Disk) (err error) {
 		return err
 	}
 	diskLost := !disk.isCurrent(&previous) && (previous.Disk != "" || !disk.Known && !m.State().EmptyDisks)
+	if diskLost { // first, because it describes every partition that then waits with Placement.DiskLost
+		if err := m.updateSelf(ctx, func(_ *State, n *Node) { n.DiskLostSince = n.IdleSince }); err != nil {
+			return err
+		}
+	}
 	var topics []control.Topic
 	_, err = m.edit(ctx, nil, func(s *State, all []control.Topic) error {
 		flushed := cmp.Or(m.self(s), &Node{}).Flushed
@@ -244,6 +249,9 @@ func (m *Member) openSession(ctx context.Context, disk Disk) (err error) {
 	if rolledBack {
 		m.o.Log.Error("the control database is older than this node's data directory; logs that do not fit it are " +
 			"set aside, and `strandline status` shows them")
+		if err := m.recordRollback(ctx, disk); err != nil {
+			return err
+		}
 	}
 	if previous.Disk != disk.ID || rolledBack {
 		outdated := rolledBack || disk.returnsTo(previous) || previous.Disk == "" && m.State().rebuilt()

@@ -164,7 +164,11 @@ func (s *State) startsBeforeLeaders(p control.Partition, disk Disk, lease time.D
 		if n == nil {
 			return nil
 		}
-		if end := cmp.Or(n.IdleSince, n.Renewed).Add(max(n.Lease, lease)); end.After(until) {
+		renewed := cmp.Or(n.IdleSince, n.Renewed)
+		if p.Placement.DiskLost { // it has led nothing since
+			renewed = cmp.Or(n.DiskLostSince, renewed)
+		}
+		if end := renewed.Add(max(n.Lease, lease)); end.After(until) {
 			until = end
 		}
 	}

@@ -43,6 +43,8 @@ type State struct {
 	BucketSince time.Time `json:"bucket_since,omitzero"`
 	// Removed has the last stamp of each removed node, whose return would otherwise look like a rollback.
 	Removed map[tiers.NodeID]int64 `json:"removed,omitempty"`
+	// Restored is the first start after the last rollback that a node has noticed. Release 0.6.0 drops it.
+	Restored time.Time `json:"restored,omitzero"`
 
 	record control.ClusterRecord
 }
@@ -58,8 +60,8 @@ type Claim struct {
 	// Ran is compare.Progress.Ran, by the database's clock. Release 0.6.0 drops it too.
 	Ran int64 `json:"ran,omitempty"`
 	// Follows has the last starts of the stores from which a recovery has rebuilt the database, or those that preceded
-	// the purges of a take-over. While it is set, no partition with Placement.Rebuilt has had a leader since. It is
-	// therefore dropped before a partition with a lost disk awaits its replicas.
+	// the purges of a take-over. While it is set, no partition with Placement.Rebuilt has had a leader in its
+	// current history since. It is therefore dropped before a partition with a lost disk awaits its replicas.
 	Follows compare.Starts `json:"follows,omitempty"`
 }
 
@@ -92,6 +94,8 @@ type Node struct {
 	Lease   time.Duration `json:"lease_ns"` // zero once the process has stopped
 	// IdleSince is the last renewal of an earlier process, as long as no later one has come online.
 	IdleSince time.Time `json:"idle_since,omitzero"`
+	// DiskLostSince is IdleSince as of the last start that found the node's disk lost or outdated.
+	DiskLostSince time.Time `json:"disk_lost_since,omitzero"`
 	// Flushed means that the node's logs were closed cleanly, and that it has not been online since.
 	Flushed bool `json:"flushed,omitempty"`
 

@@ -198,12 +198,27 @@ func (c *Claim) LastStart() int64 {
 // LastBefore returns the last start that precedes a time, or none if that is unknown. Of a joined mark, it returns the
 // last start even if that is later.
 func (all Marks) LastBefore(t time.Time) Starts {
+	var next mark // the next measured one
 	for _, m := range slices.Backward(all.list) {
-		if m.first < t.UnixMilli() {
+		switch {
+		case m.first < t.UnixMilli() && next.isMeasured() && next.began.Ran == 0: // release 0.6.0 may have started between
+			return nil
+		case m.first < t.UnixMilli():
 			return Starts{m.last}
+		case m.isMeasured():
+			next = m
 		}
 	}
 	return nil
+}
+
+// FirstUnseen returns the time of the first start that follows those of another list. It is zero if there is none, or
+// if the lists have none in common.
+func (all Marks) FirstUnseen(seen Marks) time.Time {
+	if common := all.lastIn(seen); common >= 0 && common+1 < len(all.list) {
+		return time.UnixMilli(all.list[common+1].first).UTC()
+	}
+	return time.Time{}
 }
 
 // Outran reports whether c has run on from a start for longer than another history had at its next one. That start has

@@ -15,6 +15,8 @@ type Facts struct {
 	Database DatabaseState
 	// Occupied means that a cluster's configured database holds a cluster, so no rebuild can fill it.
 	Occupied bool
+	// NodesAway means that some nodes have started on a rolled-back database, and others could but have not.
+	NodesAway bool
 
 	Bucket, Backup Copy
 	// BucketAge is relative to the backup, if both hold a cluster.
@@ -103,6 +105,7 @@ const (
 	ClaimedElsewhere
 	NeedsEmptyDatabase
 	OtherHistory // see Copy.Left
+	NodesMissRollback
 )
 
 // Choice is a recovery, or the refusal of one.
@@ -130,13 +133,23 @@ func Choose(f Facts) (c Choice) {
 	if c.FromBackup, c.Refusal = f.chooseSource(); c.Refusal == 0 {
 		c = f.chooseAction(c)
 	}
-	if c.Action == Rebuild && f.Occupied {
+	switch {
+	case c.Action != Rebuild:
+	case f.NodesAway && f.Database == DatabaseOutdated && !c.FromBackup && f.Bucket.isInUse():
+		c.Refusal = NodesMissRollback // after a rebuild, their disks would look like those of another history
+	case f.Occupied:
 		c.Refusal = NeedsEmptyDatabase
 	}
 	if c.Refusal != 0 {
 		return Choice{Action: Refuse, Refusal: c.Refusal, FromBackup: c.FromBackup}
 	}
 	return c
+}
+
+// isInUse reports whether nodes can start on the copy with the database as it is.
+func (c Copy) isInUse() bool {
+	return c.State == Live && c.Holder == Ours && !c.Unclaimed && !c.Interrupted &&
+		(c.Age == compare.Same || c.Age == compare.Unknown)
 }
 
 // conflictsWith reports whether the disk or the database would keep a recovery from using only this copy.

@@ -24,7 +24,8 @@ import (
 // none until its nodes have started, and have set aside what does not fit.
 func (s *Survey) seesNodeDisk() bool {
 	own := func(n cluster.Node) bool { return n.Disk == s.site.Disk.ID }
-	return s.site.Disk != nil && s.site.Disk.ID != "" && slices.ContainsFunc(s.members.Nodes, own)
+	return s.site.Disk != nil && s.site.Disk.ID != "" && len(s.members.Nodes) > 0 &&
+		(slices.ContainsFunc(s.members.Nodes, own) || s.members.HasForgotten(s.site.Node, *s.site.Disk))
 }
 
 // inspectLocalReplicas compares a cluster's database with that directory.
@@ -39,6 +40,9 @@ func (s *Survey) inspectLocalReplicas() (err error) {
 	}
 	s.onlyOnDisk = node.newerOnDisk()
 	s.noteOutdated(slices.Concat(s.onlyOnDisk, node.laterRecords()))
+	if s.members.HasForgotten(s.site.Node, *s.site.Disk) {
+		s.noteOutdated([]string{fmt.Sprintf("it does not know node %d, which has run on it", s.site.Node)})
+	}
 	return node.disk.err()
 }
 

@@ -336,6 +336,7 @@ func (s *Survey) inspectCluster(ctx context.Context) error {
 		return err
 	}
 	s.marked, s.pending = pending != nil, *cmp.Or(pending, &Pending{})
+	s.NodesAway = s.members.Halted == "" && len(s.members.MissRollback(s.site.Node, s.site.Disk)) > 0
 	return s.inspectLocalReplicas()
 }
 

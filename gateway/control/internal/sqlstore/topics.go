@@ -327,7 +327,8 @@ func (s *Store) Purge(ctx context.Context, ses control.Session, id tiers.TopicID
 
 // RepeatPurge replaces a partition's row with one in a later history, with the effects of Purge.
 func RepeatPurge(
-	ctx context.Context, s *Store, ses control.Session, id tiers.PartitionID, edit func(control.Partition) control.Partition,
+	ctx context.Context, s *Store, ses control.Session, id tiers.PartitionID,
+	edit func(control.Partition) control.Partition,
 ) error {
 	_, err := s.updateTopic(ctx, opPurge, ses, id.Topic, func(tx txn, t *control.Topic) (bool, error) {
 		if id.Index < 0 || int(id.Index) >= len(t.Partitions) {
