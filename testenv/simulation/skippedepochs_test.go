@@ -193,6 +193,9 @@ func TestSkippedEpochsHideNoLogThatIsNewerThanTheDatabase(t *testing.T) {
 			})
 			w.restartDatabase(a)
 		}
+		w.wantRecoveryToAwait("nodes 2, 3", a)
+		w.startInTurn(0, 1, 2)
+		w.stopNodes(a, b, c)
 		w.applyRecover(&recoverRun{on: a, step: func() {}})
 		w.startNodes(a, b, c)
 		w.wantValues(p, "first", "the only copy")

@@ -13,7 +13,7 @@ import (
 // restoredAt returns State.Restored with what a directory adds, if it has found the database rolled back.
 func (s *State) restoredAt(disk Disk) time.Time {
 	if disk.Claim != nil {
-		if at := s.Claim.marks().FirstUnseen(disk.Claim.Marks); at.After(s.Restored) {
+		if at := s.Claim.marks().FirstAfterRollback(disk.Claim); at.After(s.Restored) {
 			return at
 		}
 	}

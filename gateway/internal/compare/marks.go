@@ -212,13 +212,17 @@ func (all Marks) LastBefore(t time.Time) Starts {
 	return nil
 }
 
-// FirstUnseen returns the time of the first start that follows those of another list. It is zero if there is none, or
-// if the lists have none in common.
-func (all Marks) FirstUnseen(seen Marks) time.Time {
-	if common := all.lastIn(seen); common >= 0 && common+1 < len(all.list) {
-		return time.UnixMilli(all.list[common+1].first).UTC()
+// FirstAfterRollback returns the time of the first start that is certain to have followed a rollback, given the claim
+// of a directory that has noticed it. It is zero if the directory has seen the last start, or none at all.
+func (all Marks) FirstAfterRollback(seen *Claim) time.Time {
+	unseen := all.list[all.lastIn(seen.Marks)+1:]
+	if len(unseen) == 0 || len(unseen) == len(all.list) {
+		return time.Time{}
 	}
-	return time.Time{}
+	if !all.BeganBehind(seen.Marks, seen.Reached) { // the directory may have crashed before it recorded the others
+		unseen = unseen[len(unseen)-1:]
+	}
+	return time.UnixMilli(unseen[0].first).UTC()
 }
 
 // Outran reports whether c has run on from a start for longer than another history had at its next one. That start has

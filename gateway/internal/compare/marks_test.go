@@ -176,6 +176,26 @@ func TestStoreThatHasRunPastTheStateOfAStart(t *testing.T) {
 	}
 }
 
+func TestFirstStartAfterARollback(t *testing.T) {
+	ran := func(ms int64) Progress { return Progress{Ran: ms} }
+	first := withStarts(Marks{}, ran(1), 10)
+	snapshot := withStarts(first, ran(15), 20)
+	restored := withStarts(withStarts(snapshot, ran(30), 100), ran(110), 200)
+	for name, c := range map[string]struct {
+		seen Claim
+		want time.Time
+	}{
+		"ran past the snapshot":     {Claim{Marks: snapshot, Holder: Holder{Reached: ran(40)}}, time.UnixMilli(100)},
+		"missed an earlier start":   {Claim{Marks: first, Holder: Holder{Reached: ran(12)}}, time.UnixMilli(200)},
+		"has seen the last start":   {Claim{Marks: restored}, time.Time{}},
+		"has no start of this list": {Claim{Marks: withStarts(Marks{}, ran(1), 5)}, time.Time{}},
+	} {
+		if got := restored.FirstAfterRollback(&c.seen); !got.Equal(c.want) {
+			t.Errorf("%s: got %v, want %v", name, got, c.want)
+		}
+	}
+}
+
 func TestRanRisesAfterAClockHasSteppedBack(t *testing.T) {
 	if ahead, behind := RanUntil(5, time.UnixMilli(9)), RanUntil(50, time.UnixMilli(9)); ahead != 9 || behind != 51 {
 		t.Errorf("got %d and %d", ahead, behind)
