@@ -10,6 +10,7 @@ import (
 	"time"
 
 	admin "github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/testenv/internal/secrets"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
@@ -135,4 +136,27 @@ func TestErasureCoversTheUploadOfALaterLeader(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The upload of a paused or failed leader arrives after the request has searched the bucket.
+func TestErasureCoversTheLateUploadOfANodeThatItAwaits(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p := w.createOn("t", settings{"file.delete.delay.ms": "0", "min.insync.replicas": "1"}, a, b)
+		w.produce(p, `{"id":"ana"}`, `{"id":"bob"}`)
+		held, release := context.WithCancel(w.ctx)
+		defer release()
+		hits := w.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: ".log", Adrift: true, Hold: held.Done()})
+		w.must(w.awaitLeader(p).Roll(w.ctx))
+		w.await("the upload", func() bool { return hits() > 0 })
+		w.crashNodes(a)
+		w.awaitInSync(p, b)
+		id := eraseAna(w, c)
+		w.sleep(time.Minute)
+		w.equal(secrets.InBucket(w.bucket, []byte(`"ana"`)), []string(nil))
+		release()
+		w.await("the late upload", func() bool { return len(secrets.InBucket(w.bucket, []byte(`"ana"`))) > 0 })
+		w.startNodes(a)
+		w.equal(w.awaitReceipt(id, admin.EraseReceipt.Ended).State, admin.EraseComplete)
+		w.wantNowhere(`"ana"`)
+	})
 }

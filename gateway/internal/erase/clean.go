@@ -115,6 +115,18 @@ func (j *job) searchBucketAgain(index int32, epoch tiers.LeaderEpoch) {
 	j.inFlightAt, j.trashStage = time.Time{}, trashUnread
 }
 
+// searchBucketAfterReturns repeats the search for objects once the nodes that were offline have cleaned their disks. A
+// paused leader can finish an upload when it resumes (ERASE-C3).
+func (j *job) searchBucketAfterReturns(anyOffline bool, files result) {
+	switch {
+	case anyOffline:
+		j.awaitsNodes = true
+	case j.awaitsNodes && files == removed:
+		j.awaitsNodes = false
+		clear(j.objectsGone)
+	}
+}
+
 // upload makes the leaders upload the offsets below the targets' ends.
 func (j *job) upload(ctx context.Context, targets []target) result {
 	defer j.log.doing("uploading the segments of " + human.Count(len(targets), "partition"))()

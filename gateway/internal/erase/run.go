@@ -179,6 +179,7 @@ type job struct {
 
 	checkedIn   map[int32]tiers.LeaderEpoch // by partition: no upload up to this epoch serves a selected record
 	objectsGone map[int32]bool              // by partition
+	awaitsNodes bool                        // one has been offline, and the bucket was not searched since its return
 	trashStage  trashStage
 	removals    map[trash.Range]bool // from the part's topic, when it reached trashStage
 	inFlight    []trash.Range        // the removals that awaitRemovals still waits for
@@ -297,6 +298,7 @@ func (j *job) runSteps(ctx context.Context, t control.Topic, keys Keys) error {
 			online, offline = j.nodes()
 		case removeFiles:
 			done[next] = j.dropAllFiles(ctx, t, online)
+			j.searchBucketAfterReturns(len(offline) > 0, done[next])
 		case removeObjects:
 			done[next] = j.log.result(j.eraseTrash(ctx, t, keys, online))
 			if done[next] == removed { // the leaders delete whole objects, which the trash needs until it is rewritten
