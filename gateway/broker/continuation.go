@@ -82,3 +82,36 @@ func (b *Broker) recordContinuations(
 	}
 	return nil
 }
+
+// checkContinued guards the uses of the WAL that need no leader. It fails while a disk may have records beyond the
+// WAL's end, whose offsets a batch or a marker would take.
+func (h *host) checkContinued(ctx context.Context, s *slot) error {
+	id := s.identity
+	switch {
+	case s.continued.Load() || h.o.Cluster == nil || h.losses == nil || s.deleted.Load() != nil:
+		return nil
+	case id.Leader == noLeader:
+		return errRebuilt(id)
+	}
+	known, err := h.losses.read(ctx)
+	if err != nil {
+		return tiers.E(tiers.NotLeader, "find partition", id.Name.String(), "read where the log continues: %w", err)
+	}
+	if all := known.continuations[historyOf(id)]; len(all) > 0 {
+		end := h.wal.Writer(wal.Partition{ID: id.ID, Gen: id.Gen, Seal: id.Seal}).Status().End
+		if at := all[len(all)-1].At; end < at {
+			return tiers.E(tiers.NotLeader, "find partition", id.Name.String(), "offsets [%d,%d) are only on a "+
+				"replica's disk, and no leader has continued after them: see `strandline status`", end, at)
+		}
+	}
+	s.continued.Store(true)
+	return nil
+}
+
+// checkContinuedByID is checkContinued for a partition that may not exist.
+func (h *host) checkContinuedByID(ctx context.Context, id tiers.PartitionID) error {
+	if e := h.catalog.Load().byID[id.Topic]; e != nil && id.Index >= 0 && int(id.Index) < len(e.slots) {
+		return h.checkContinued(ctx, e.slots[id.Index])
+	}
+	return nil
+}

@@ -158,6 +158,9 @@ func (b *Broker) StartDirectAppend(ctx context.Context, id tiers.PartitionID, r 
 		return nil, err
 	}
 	s := e.slots[id.Index]
+	if err := b.host.checkContinued(ctx, s); err != nil {
+		return nil, err
+	}
 	s.mu.Lock()
 	config := s.config
 	s.mu.Unlock()

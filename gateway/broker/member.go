@@ -8,6 +8,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/pause"
 )
 
@@ -131,7 +132,8 @@ func (h *host) removeReplica(s *slot) {
 	for {
 		err := h.guard.MayDelete(s.life) // a rebuild must not expect the log here
 		// An object-first replica is in sync without a copy of the WAL, whose lost records may not be uploaded yet.
-		if err == nil && s.identity.Seal.Sealed() && h.o.recovering() {
+		if err == nil && s.identity.Seal.Sealed() &&
+			(h.o.recovering() || partition.IsBeyondWAL(h.o.FS, dir, s.identity.Gen)) {
 			err = h.setAsideWith(id, func(aside string) error { return h.o.FS.Rename(dir, aside) })
 			if errors.Is(err, fs.ErrNotExist) {
 				err = nil

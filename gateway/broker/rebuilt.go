@@ -14,8 +14,8 @@ import (
 const noLeader tiers.NodeID = -1
 
 func errRebuilt(id partition.Identity) error {
-	return tiers.E(tiers.NotLeader, "find partition", id.Name.String(), "after a recovery, no leader is elected "+
-		"until all replicas have opened their logs: `strandline status` names the nodes that are still awaited")
+	return tiers.E(tiers.NotLeader, "find partition", id.Name.String(), "after a recovery or a rollback, no leader is "+
+		"elected until all replicas have opened their logs: `strandline status` names the nodes that are still awaited")
 }
 
 // electRebuilt holds the elections of the rebuilt partitions that this node last led.

@@ -42,6 +42,7 @@ type slot struct {
 	state    atomic.Pointer[slotState] // the state that lookups see
 
 	epochUsed atomic.Bool // an earlier or current owner on this node has served the epoch; see checkEpoch
+	continued atomic.Bool // checkContinued has passed
 
 	life  context.Context    //nolint:containedctx // of the attempts to open it: ends with close
 	stop  context.CancelFunc // ends life

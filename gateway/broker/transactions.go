@@ -38,6 +38,11 @@ func (b *Broker) EndInWAL(ctx context.Context, t wal.Ending, offsets map[string]
 	if err := b.switcher.checkObjectFirst("end transaction", ""); err != nil {
 		return err
 	}
+	for _, id := range t.Partitions {
+		if err := b.host.checkContinuedByID(ctx, id); err != nil {
+			return err
+		}
+	}
 	t.Offsets = map[string][]wal.GroupOffset{}
 	for group, commits := range offsets {
 		for _, c := range commits {
@@ -87,11 +92,33 @@ func (b *Broker) ProducersByID(id tiers.PartitionID) (ProducerLog, error) {
 				return nil, err
 			}
 		}
-		return log, nil
+		return walProducers{log, b.host, id}, nil
 	}
 	o, err := b.ReplicaByID(id.Topic, id.Index)
 	if err != nil {
 		return nil, err
 	}
 	return o, nil
+}
+
+// walProducers is the ProducerLog of an object-first partition. After a rollback, only a disk may know which
+// transactions are open.
+type walProducers struct {
+	log  *wal.Log
+	host *host
+	id   tiers.PartitionID
+}
+
+func (p walProducers) Producers(ctx context.Context, onlyOpen bool) ([]partition.ProducerState, error) {
+	if err := p.host.checkContinuedByID(ctx, p.id); err != nil {
+		return nil, err
+	}
+	return p.log.Producers(ctx, onlyOpen)
+}
+
+func (p walProducers) EndOrphan(ctx context.Context, seen partition.ProducerState) (bool, error) {
+	if err := p.host.checkContinuedByID(ctx, p.id); err != nil {
+		return false, err
+	}
+	return p.log.EndOrphan(ctx, seen)
 }

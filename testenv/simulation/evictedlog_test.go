@@ -60,7 +60,7 @@ func TestEvictedLogOutlastsAStartWithoutIt(t *testing.T) {
 					w.withEmptyDisks(m)
 					w.startNodes(w.machines...)
 					w.sleep(time.Minute)
-					w.must(containing(checked(m.conditions())(w), "`strandline recover` on this machine"))
+					w.must(containing(checked(m.conditions())(w), m.recoveryAdvice()))
 					w.stopNodes(w.machines...)
 					(&fork{world: w}).recoverAndStart(nil)
 					w.equal(w.leading("wal").View().LogEnd, 3)

@@ -100,7 +100,7 @@ func TestLateLeaderRestoresWhatItHasEvictedOfACompactedLog(t *testing.T) {
 	directed(t, func(w *world, late, b, c *machine) {
 		p := w.evictThenRollBack(settings{"cleanup.policy": "compact"}, lateEviction{}, late, b, c)
 		w.startNodes(late)
-		w.must(w.storeElection(p, late, true))
+		w.must(late.electIn("t")) // it would wait for the others
 		w.awaitLeader(p)
 		w.startNodes(b, c)
 		w.awaitInSync(p, late, b, c)
@@ -394,7 +394,7 @@ func (w *world) lateBehindAHole(leader, follower *machine, start, followerStart 
 	w.bucket = older.bucket
 	w.restoreDatabase(older.database)
 	w.startNodes(leader)
-	w.retry("the election", func() error { return w.storeElection(p, leader, true) })
+	w.must(leader.electIn("t")) // it would wait for the follower
 	w.awaitLeader(p)
 	return p, values
 }

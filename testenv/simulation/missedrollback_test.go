@@ -3,6 +3,7 @@ package simulation
 // Nodes whose disks are newer than the control database and the bucket, and that start after the others have moved on.
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -51,6 +52,14 @@ func (w *world) saveWitness(m *machine) (revert func()) {
 func (m *machine) shows(code string) bool {
 	conditions, _ := m.conditions()
 	return slices.ContainsFunc(conditions, func(c admin.Condition) bool { return c.Code == code })
+}
+
+// recoveryAdvice is how a condition asks for a recovery with the disk of m.
+func (m *machine) recoveryAdvice() string {
+	if m.w.single() {
+		return "run `strandline recover` on this machine"
+	}
+	return fmt.Sprint("run `strandline recover` on the machine of node ", m.id)
 }
 
 // wantSetAside checks that m has kept a value, and that its status shows that until the directory is removed.
@@ -539,7 +548,7 @@ func TestFollowerBeyondTheWALStaysOutOfElections(t *testing.T) {
 		w.startNodes(a)
 		w.retry("the advice", func() error {
 			conditions, _ := a.conditions()
-			return containing(conditions, "run `strandline recover` on this machine")
+			return containing(conditions, a.recoveryAdvice())
 		})
 		w.sleep(2 * lease)
 		w.awaitInSync(p, b, c)

@@ -61,7 +61,7 @@ func (w *world) wantRecoveryToAwait(nodes string, on *machine) {
 func TestRecoverAwaitsTheNodesThatMissARollback(t *testing.T) {
 	eachPartialStart(t, func(w *world, p *partition, _ stores, purged bool) {
 		a, b, c := w.machines[0], w.machines[1], w.machines[2]
-		w.equal(p.row().Leader, a.nodeID()) // another would assign its offsets again
+		w.equal(w.offer(p), []string(nil))
 		w.stopNodes(c)
 		w.wantRecoveryToAwait("nodes 1, 2", c)
 		w.startNodes(b, c)

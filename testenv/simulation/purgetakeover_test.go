@@ -134,7 +134,9 @@ func TestTakeOverAwaitsAReplicaWithALaterPurge(t *testing.T) {
 		w.restoreSharedStores(older)
 		w.startRefused(b, "lacks the purge of 1 partition") // it crashed too soon to be sure of the rollback
 		w.takeOverOnce(b)
-		w.startInTurn(2, 0)
+		w.startInTurn(2)
+		w.wantTakeOverAdvice(a)
+		w.takeOverOnce(a)
 		w.wantValues(p, "first")
 	})
 }
@@ -283,6 +285,19 @@ func TestTakeOverRepeatsAPurgeAfterLaterElections(t *testing.T) {
 
 func replaceWith[T any](value T) func(T) T { return func(T) T { return value } }
 
+// startUnmarked runs a node for a while as release 0.6.0 would, which records no start.
+func (w *world) startUnmarked(m *machine, meanwhile func()) {
+	held, _, err := control.ReadClaim(w.ctx, w.bucket)
+	w.must(err)
+	w.startInTurn(int(m.id - 1))
+	meanwhile()
+	w.stopNodes(m)
+	checked(control.UpdateMarks(w.ctx, w.bucket, held.Generation, replaceWith(held.History().Marks)))(w)
+	w.unmarkDatabase()
+	w.forgetClaim(m)
+	w.sleep(time.Minute)
+}
+
 // Release 0.6.0 leaves no mark, so the last one before its leader is from before the rollback.
 func TestTakeOverRepeatsNoPurgeAfterAnUnmarkedStart(t *testing.T) {
 	directed(t, func(w *world, a, b, c *machine) {
@@ -290,15 +305,7 @@ func TestTakeOverRepeatsNoPurgeAfterAnUnmarkedStart(t *testing.T) {
 		w.produce(p, "first")
 		w.restoreSharedStores(older)
 		older.returnDisks(b, c)
-		held, _, err := control.ReadClaim(w.ctx, w.bucket)
-		w.must(err)
-		w.startInTurn(1)
-		w.produce(p, "continued value")
-		w.stopNodes(b)
-		checked(control.UpdateMarks(w.ctx, w.bucket, held.Generation, replaceWith(held.History().Marks)))(w)
-		w.unmarkDatabase()
-		w.forgetClaim(b)
-		w.sleep(time.Minute)
+		w.startUnmarked(b, func() { w.produce(p, "continued value") })
 		w.startInTurn(2)
 		w.takeOverOnce(a)
 		w.startNodes(b)

@@ -263,7 +263,7 @@ func TestAdviceAfterARollbackOfAllButTheDisksWorks(t *testing.T) {
 
 		w.startNodes(a, b, c)
 		w.retry("the advice", func() error {
-			return containing(checked(a.conditions())(w), "`strandline recover` on this machine")
+			return containing(checked(a.conditions())(w), a.recoveryAdvice())
 		})
 		w.require(a.stores("the only copy"), "the later topic was deleted")
 		run := w.newRecoverRun(nil)

@@ -308,7 +308,7 @@ func TestRebuildInPlaceReportsTheRecordsThatTheDiskHasEvicted(t *testing.T) {
 		w.own.setLost(false)
 		w.startNodes(m)
 		w.await("the advice", func() bool { return m.shows("partition-offline") })
-		w.must(containing(checked(m.conditions())(w), "`strandline recover` on this machine"))
+		w.must(containing(checked(m.conditions())(w), m.recoveryAdvice()))
 		w.stopNodes(m)
 		f.recoverAndStart(nil)
 		w.equal(w.leading("wal").View().LogEnd, 3)

@@ -5,9 +5,9 @@ package partition
 // continues, before a leader can register.
 //
 // That offset is a lower bound for the leader: if the replica with the longest log fails before it has continued the
-// WAL, a shorter one must wait for it. It is an upper bound for every replica that has not opened since. Such a
-// replica sets its later records aside once, and notes that on its own disk, which stays true if the control database
-// is rolled back again.
+// WAL, a shorter one must wait for it, and so must the writes that need no leader. It is an upper bound for every
+// replica that has not opened since. Such a replica sets its later records aside once, and notes that on its own disk,
+// which stays true if the control database is rolled back again.
 //
 // If no replica is known to be beyond the WAL, the record is provisional. A disk that was absent keeps its later
 // records, unless the WAL has reused one of their offsets by the time it returns. A transaction marker counts too: it
@@ -82,6 +82,13 @@ func DoubtLog(files fsys.FS, dir string, gen tiers.HistoryGen) error {
 	}
 	c.Kept = true
 	return local.WriteContinuationCheckpoint(files, dir, gen, c)
+}
+
+// IsBeyondWAL reports whether a history in a partition's directory, which must not be open, has records that the WAL
+// has lost. It is false if that is unreadable.
+func IsBeyondWAL(files fsys.FS, dir string, gen tiers.HistoryGen) bool {
+	var c continuationState
+	return local.ReadContinuationCheckpoint(files, dir, gen, &c) == nil && c.Ahead
 }
 
 // continuations is what the rest of an opening needs of the record.

@@ -45,7 +45,7 @@ func (s *state) passLostCommits(o opening, keep bool) (at tiers.Offset, replaces
 	case o.deps.AcceptLoss, afterDisk && o.deps.recovering():
 	case afterDisk:
 		return 0, false, fmt.Errorf("%w; restore the latest control database and bucket, or stop all nodes and run "+
-			"`strandline recover` on this machine, which keeps the records on its disk", lost)
+			"`strandline recover` on %s, which keeps the records on its disk", lost, s.id.machine())
 	default:
 		return 0, false, fmt.Errorf("%w; restore wal/index/ in the bucket, or continue at offset %d with "+
 			"`strandline topic reopen TOPIC --accept-loss`", lost, at)

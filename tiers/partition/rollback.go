@@ -12,6 +12,7 @@ package partition
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
@@ -124,7 +125,15 @@ func (s *state) checkNotNewer(o opening, uncompared bool) error {
 	}
 	return tiers.E(tiers.StaleFence, "open", s.place, "the log has records of leader epoch %d, but the control database "+
 		"knows only the elections up to epoch %d: restore the latest control database, or stop all nodes and run "+
-		"`strandline recover` on this machine (without a bucket, `strandline serve --take-over`)", last, assigned)
+		"`strandline recover` on %s (without a bucket, `strandline serve --take-over`)", last, assigned, s.id.machine())
+}
+
+// machine names this node's machine in advice, which the status of any node can show.
+func (id Identity) machine() string {
+	if id.alone() {
+		return "this machine"
+	}
+	return fmt.Sprint("the machine of node ", id.Node)
 }
 
 // noteFollowed records that the log belongs to the history that has continued after a rollback.

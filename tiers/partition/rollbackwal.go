@@ -62,16 +62,14 @@ func (c *comparer) plan(s *state) {
 // certainRollback reports whether the object-first records are not compared since a rollback that the stamps prove.
 func (s *state) certainRollback() bool { return s.continued.Compared < s.comparer.rollbacks.Certain }
 
-var errAheadOfWAL = errors.New("this replica has records that the write-ahead log has lost in a rollback, and " +
-	"the next write reuses their offsets: to keep them, stop all nodes and run `strandline recover` on this machine")
-
 // aheadError reports a follower's log that is beyond the WAL, unless a recovery is about to continue after it.
 func (s *state) aheadError() error {
 	recovering := s.comparer.recovering != nil && s.comparer.recovering()
 	if !s.continued.Ahead || !s.sealed() || s.id.Leads() || s.id.Leader < 0 || recovering {
 		return nil
 	}
-	return errAheadOfWAL
+	return fmt.Errorf("this replica has records that the write-ahead log has lost in a rollback: to keep them, stop "+
+		"all nodes before a write reuses their offsets, and run `strandline recover` on %s", s.id.machine())
 }
 
 func final(v plan.LateVerdict) bool { return v == plan.KeepLog || v == plan.SetLogAside }

@@ -125,11 +125,10 @@ func (s *State) replaceLeader(p control.Partition) control.Partition {
 	return p
 }
 
-// electAnyNode gives a partition whose records are all in the bucket to the best node. After a rollback, the disks
-// can have more.
+// electAnyNode gives a partition whose records are all in the bucket to the best node.
 func (s *State) electAnyNode(p control.Partition) control.Partition {
 	id, ok := s.successor(union(p.Replicas, s.rotation(int(p.Index))))
-	if !ok || slices.ContainsFunc(p.InSync, s.missesRollback) {
+	if !ok {
 		return p
 	}
 	if !in(p.Replicas)(id) && len(p.Placement.Target) == 0 { // the temporary leader leaves when the replicas return

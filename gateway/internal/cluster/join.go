@@ -193,7 +193,7 @@ func (m *Member) register(ctx context.Context, disk Disk) error {
 		n.Bucket, n.Unchecked = stale.Location(m.o.Bucket), m.o.Unchecked
 		s.setStatus(n, Offline)
 		if len(m.o.Awaited) > 0 { // see awaitReplicas
-			s.Claim.Follows = nil
+			s.Claim.Follows, s.AwaitedSince = nil, time.Time{}
 		}
 		return nil
 	})
@@ -249,7 +249,7 @@ func (m *Member) openSession(ctx context.Context, disk Disk) (err error) {
 	if rolledBack {
 		m.o.Log.Error("the control database is older than this node's data directory; logs that do not fit it are " +
 			"set aside, and `strandline status` shows them")
-		if err := m.recordRollback(ctx, disk); err != nil {
+		if err := m.recordRollback(ctx, disk, topics); err != nil {
 			return err
 		}
 	}

@@ -155,14 +155,13 @@ func (s *State) startsBeforeRecovery(p control.Partition) compare.Starts {
 	return s.Claim.Follows
 }
 
-// startsBeforeLeaders is the lastStarts of a take-over with a directory. Whoever led p last is still its leader or in
-// sync, and could serve for a lease after its last renewal.
-func (s *State) startsBeforeLeaders(p control.Partition, disk Disk, lease time.Duration) compare.Starts {
-	var until time.Time
+// ledUntil returns a time after which p has had no leader, or the zero time if that is unknown. Whoever led p last is
+// still its leader or in sync, and could serve for a lease after its last renewal.
+func (s *State) ledUntil(p control.Partition, lease time.Duration) (until time.Time) {
 	for _, id := range union(nodeIDs{p.Leader}, p.InSync) {
 		n := s.Node(id)
 		if n == nil {
-			return nil
+			return time.Time{}
 		}
 		renewed := cmp.Or(n.IdleSince, n.Renewed)
 		if p.Placement.DiskLost { // it has led nothing since
@@ -172,8 +171,17 @@ func (s *State) startsBeforeLeaders(p control.Partition, disk Disk, lease time.D
 			until = end
 		}
 	}
+	return until
+}
+
+// startsBeforeLeaders is the lastStarts of a take-over with a directory.
+func (s *State) startsBeforeLeaders(p control.Partition, disk Disk, lease time.Duration) compare.Starts {
+	until := s.ledUntil(p, lease)
+	if p.Placement.Rebuilt && !s.AwaitedSince.IsZero() && (until.IsZero() || until.After(s.AwaitedSince)) {
+		until = s.AwaitedSince // its replicas have been online without leading it
+	}
 	own := s.Claim.Remembered()
-	if own == nil || disk.Claim == nil || until.After(s.record.Now) {
+	if own == nil || disk.Claim == nil || until.IsZero() || until.After(s.record.Now) {
 		return nil
 	}
 	starts := own.Marks.LastBefore(until)
@@ -221,7 +229,7 @@ func (m *Member) findLostPurges(
 	return purges, err
 }
 
-// recordRepeats stores what RepeatedPurge and startsBeforeRecovery read, and requests a snapshot with it.
+// recordRepeats stores what RepeatedPurge and startsBeforeLeaders read, and requests a snapshot with it.
 func (m *Member) recordRepeats(ctx context.Context, purges map[tiers.PartitionID]lostPurge) error {
 	documents, ok := m.o.Store.(control.DocumentStore)
 	if !ok {
@@ -257,7 +265,7 @@ func (m *Member) recordRepeats(ctx context.Context, purges map[tiers.PartitionID
 	_, err = m.insist(ctx, func(s *State) error {
 		s.SnapshotsWanted++
 		if !slices.ContainsFunc(all, hasRebuilt) { // after a take-over, another replica may have a still later purge
-			s.Claim.Follows = slices.Compact(slices.Sorted(slices.Values(follows)))
+			s.Claim.Follows, s.AwaitedSince = nil, time.UnixMilli(slices.Max(follows)+1).UTC()
 		}
 		return nil
 	})

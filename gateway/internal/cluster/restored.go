@@ -5,8 +5,10 @@ package cluster
 
 import (
 	"context"
+	"slices"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -20,29 +22,88 @@ func (s *State) restoredAt(disk Disk) time.Time {
 	return s.Restored
 }
 
-// recordRollback tells the other nodes and a recovery what this node's directory has found.
-func (m *Member) recordRollback(ctx context.Context, disk Disk) error {
-	_, err := m.insist(ctx, func(s *State) error { s.Restored = s.restoredAt(disk); return nil })
+// recordRollback stores what this node's directory has found. The database no longer shows which replicas are in sync,
+// so each of the topics' partitions that has had no leader since then awaits all of them, as after a recovery.
+func (m *Member) recordRollback(ctx context.Context, disk Disk, topics []control.Topic) error {
+	var due []tiers.TopicID
+	unled := func(s *State, p control.Partition) bool {
+		return !p.Placement.Leaderless() && s.isUnledSince(p, s.beforeRollback(disk))
+	}
+	_, err := m.insist(ctx, func(s *State) error {
+		s.Restored, due = s.restoredAt(disk), nil
+		for _, t := range topics {
+			if !t.Deleted() && slices.ContainsFunc(t.Partitions, func(p control.Partition) bool { return unled(s, p) }) {
+				due = append(due, t.ID)
+			}
+		}
+		if len(due) > 0 {
+			s.Claim.Follows = nil // no operator has agreed to repeat the purges of these
+			if !s.AwaitedSince.IsZero() || !slices.ContainsFunc(topics, hasRebuilt) {
+				s.AwaitedSince = s.Restored
+			}
+		}
+		return nil
+	})
+	if err != nil || len(due) == 0 {
+		return err
+	}
+	_, err = m.edit(ctx, due, func(s *State, topics []control.Topic) error {
+		for _, t := range topics {
+			for i, p := range t.Partitions {
+				if unled(s, p) {
+					t.Partitions[i] = awaitAfterRollback(p)
+				}
+			}
+		}
+		return nil
+	})
+	if err == nil {
+		m.o.Log.Warn("partitions that have had no leader since the rollback wait for all their replicas, and then "+
+			"elect the newest log; start all nodes", "topics", len(due))
+	}
 	return err
 }
 
-// isAwaySince reports whether a node has not been online since a time, which may be zero.
-func (s *State) isAwaySince(id tiers.NodeID, at time.Time) bool {
+// awaitAfterRollback also ends the reassignment of an object-first partition. That would finish as soon as a new
+// replica leads, although an old one may have the only copy of some records.
+func awaitAfterRollback(p control.Partition) control.Partition {
+	if p.Seal.Sealed() {
+		p.Placement.Original, p.Placement.Target = nil, nil
+	}
+	return awaitReplicas(replicated(p))
+}
+
+// beforeRollback returns a time that precedes every start after the rollback which a directory has found, or the zero
+// time. State.Restored can be too late for that, because release 0.6.0 marks no start.
+func (s *State) beforeRollback(disk Disk) time.Time {
+	if disk.Claim == nil {
+		return time.Time{}
+	}
+	return slices.MinFunc([]time.Time{s.Restored, time.UnixMilli(disk.Claim.Reached.Ran)}, time.Time.Compare)
+}
+
+// isUnledSince reports whether p is known to have had no leader since a time. Whoever led it last is still its leader
+// or in sync.
+func (s *State) isUnledSince(p control.Partition, at time.Time) bool {
+	online := func(id tiers.NodeID) bool { return s.wasOnlineSince(id, at) }
+	return !at.IsZero() && !slices.ContainsFunc(union(nodeIDs{p.Leader}, p.InSync), online)
+}
+
+// wasOnlineSince reports whether a node has been online since a time, which may be zero.
+func (s *State) wasOnlineSince(id tiers.NodeID, at time.Time) bool {
 	switch n := s.Node(id); {
 	case n == nil:
 		return false
 	case !n.IdleSince.IsZero():
-		return n.IdleSince.Before(at)
+		return !n.IdleSince.Before(at)
 	default:
-		return !s.leased(n) && n.Renewed.Before(at)
+		return s.leased(n) || !n.Renewed.Before(at)
 	}
 }
 
-func (s *State) missesRollback(id tiers.NodeID) bool { return s.isAwaySince(id, s.Restored) }
-
-// MissRollback returns the nodes that have not been online since another has started after a rollback. disk is the
-// directory of a stopped node, and may be nil.
-func (s *State) MissRollback(id tiers.NodeID, disk *Disk) (away []tiers.NodeID) {
+// AwaySinceRollback returns the nodes that have not been online since another has started after a rollback. disk is
+// the directory of a stopped node, and may be nil.
+func (s *State) AwaySinceRollback(id tiers.NodeID, disk *Disk) (away []tiers.NodeID) {
 	at := s.Restored
 	if entry := s.Node(id); disk != nil && entry != nil {
 		if _, rolledBack := s.examine(*disk, *entry); rolledBack {
@@ -50,7 +111,7 @@ func (s *State) MissRollback(id tiers.NodeID, disk *Disk) (away []tiers.NodeID) 
 		}
 	}
 	for _, n := range s.Nodes {
-		if s.isAwaySince(n.ID, at) {
+		if !s.wasOnlineSince(n.ID, at) {
 			away = append(away, n.ID)
 		}
 	}

@@ -45,6 +45,9 @@ type State struct {
 	Removed map[tiers.NodeID]int64 `json:"removed,omitempty"`
 	// Restored is the first start after the last rollback that a node has noticed. Release 0.6.0 drops it.
 	Restored time.Time `json:"restored,omitzero"`
+	// AwaitedSince is the counterpart of Claim.Follows for the partitions that await their replicas because of a
+	// rollback or a take-over, and is dropped with it. It gives no permission to repeat a purge.
+	AwaitedSince time.Time `json:"awaited_since,omitzero"`
 
 	record control.ClusterRecord
 }
@@ -59,9 +62,9 @@ type Claim struct {
 	History string `json:"history,omitempty"`
 	// Ran is compare.Progress.Ran, by the database's clock. Release 0.6.0 drops it too.
 	Ran int64 `json:"ran,omitempty"`
-	// Follows has the last starts of the stores from which a recovery has rebuilt the database, or those that preceded
-	// the purges of a take-over. While it is set, no partition with Placement.Rebuilt has had a leader in its
-	// current history since. It is therefore dropped before a partition with a lost disk awaits its replicas.
+	// Follows has the last starts of the stores from which a recovery has rebuilt the database. While it is set, no
+	// partition with Placement.Rebuilt has had a leader in its current history since. It is therefore dropped before
+	// a partition with a lost disk awaits its replicas.
 	Follows compare.Starts `json:"follows,omitempty"`
 }
 

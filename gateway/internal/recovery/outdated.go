@@ -12,6 +12,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/acceptedloss"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/tiers"
@@ -100,6 +101,23 @@ func (s *Survey) laterRecords() []string {
 			if end, _ := s.localEnd(id, p.Gen); end > max(log.End, p.LogStart) {
 				return "has later object-first records on the disk"
 			}
+		}
+		return ""
+	})
+}
+
+// awaitedRecords describes the object-first partitions whose last election has found a log beyond the WAL. That log may
+// be on any machine, and its leader continues after it only during a recovery.
+func (s *Survey) awaitedRecords() []string {
+	recorded, err := acceptedloss.Decode(lossDocument(s.state))
+	if err != nil || s.pending.Rebuilt { // the nodes report an undecodable document
+		return nil
+	}
+	byHistory := acceptedloss.ByHistory(recorded.Continuations)
+	return s.describePartitions(func(id tiers.PartitionID, p control.Partition) string {
+		all := byHistory[acceptedloss.History{ID: id, Gen: p.Gen}]
+		if len(all) > 0 && all[len(all)-1].At > max(s.inWAL[id].End, p.LogStart, p.Seal.Offset) {
+			return "has later object-first records on a node's disk"
 		}
 		return ""
 	})

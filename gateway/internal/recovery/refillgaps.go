@@ -279,14 +279,18 @@ type removals struct {
 	continuations []acceptedloss.Continuation
 }
 
-func (r *Refill) removals(id tiers.PartitionID, p control.Partition) (out removals, _ error) {
-	var body []byte
-	for _, d := range r.newest.Documents {
+// lossDocument returns the body of a state's record of accepted losses and continuations, or nil.
+func lossDocument(st control.State) []byte {
+	for _, d := range st.Documents {
 		if d.Kind == acceptedloss.Kind {
-			body = d.Body
+			return d.Body
 		}
 	}
-	recorded, err := acceptedloss.Decode(body)
+	return nil
+}
+
+func (r *Refill) removals(id tiers.PartitionID, p control.Partition) (out removals, _ error) {
+	recorded, err := acceptedloss.Decode(lossDocument(r.newest))
 	if err != nil {
 		return out, err
 	}

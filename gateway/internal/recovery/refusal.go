@@ -54,9 +54,9 @@ func (s *Survey) Refusal(c Choice) error {
 		text = fmt.Sprintf("the cluster has been started since its database and bucket were rolled back, but without "+
 			"%s, which a recovery would now lock out with any newer records; if no client has written since and you "+
 			"still have the copies, restore both again and run `strandline recover` before any node starts; otherwise "+
-			"start all nodes (with an empty data directory where one is lost), follow what they print, and repeat "+
-			"this command if `strandline status` still asks for it",
-			nodeList(s.members.MissRollback(s.site.Node, s.site.Disk)))
+			"stop the producers, start all nodes (last, with an empty data directory, any whose disk is lost), follow "+
+			"what they print, and repeat this command if `strandline status` still asks for it",
+			nodeList(s.members.AwaySinceRollback(s.site.Node, s.site.Disk)))
 	case NeedsEmptyDatabase:
 		text = "the control database must be replaced: name an empty database or a new schema with --control, " +
 			"and this one with --previous-control"

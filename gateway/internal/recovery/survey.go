@@ -336,8 +336,10 @@ func (s *Survey) inspectCluster(ctx context.Context) error {
 		return err
 	}
 	s.marked, s.pending = pending != nil, *cmp.Or(pending, &Pending{})
-	s.NodesAway = s.members.Halted == "" && len(s.members.MissRollback(s.site.Node, s.site.Disk)) > 0
-	return s.inspectLocalReplicas()
+	s.NodesAway = s.members.Halted == "" && len(s.members.AwaySinceRollback(s.site.Node, s.site.Disk)) > 0
+	err = s.inspectLocalReplicas()
+	s.noteOutdated(s.awaitedRecords())
+	return err
 }
 
 func (s *Survey) inspectCopy(ctx context.Context, b remote.Bucket, found *surveyed) (c Copy, err error) {

@@ -1,0 +1,209 @@
+package simulation
+
+// Once a node has noticed a rollback of the database and the bucket, no shorter log assigns offsets again (N14).
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/control"
+)
+
+// offer lets a producer try a write on each running node for a while, and returns the values that were acknowledged.
+func (w *world) offer(p *partition) (acknowledged []string) {
+	w.sleep(2 * lease)
+	for _, m := range w.machines {
+		if m.running() == nil {
+			continue
+		}
+		value := fmt.Sprint("offered at ", time.Now().Unix(), " to ", m.name)
+		if _, err := w.produceOn(m, p, acksAll, value); err == nil {
+			acknowledged = append(acknowledged, value)
+		}
+	}
+	return acknowledged
+}
+
+// missNewest writes "new" after a copy of the stores, in which a replica that lacks it is still in sync.
+func (w *world) missNewest(configs settings, stale *machine, replicas ...*machine) (*partition, stores) {
+	configs["min.insync.replicas"] = "1"
+	p := w.createOn("t", configs, replicas...)
+	w.produce(p, "old")
+	w.uploadAll(p, 1)
+	w.awaitInSync(p, replicas...)
+	older := w.stores().clone()
+	w.sleep(15 * time.Second) // for its disk to notice the rollback
+	w.stopNodes(stale)
+	w.produce(p, "new")
+	w.awaitCopies("new", replicas[0])
+	w.restoreSharedStores(older)
+	return p, older
+}
+
+// A producer keeps trying while the operator starts the nodes, stops them again and recovers.
+func TestNoOrderOfStartsAndStopsReusesOffsetsAfterARollback(t *testing.T) {
+	for _, order := range [][]int{{0, 1, 2}, {2, 1, 0}} {
+		for _, stops := range [][]int{{0, 1, 2}, {2, 1, 0}} {
+			t.Run(fmt.Sprint("starts=", order, ",stops=", stops), func(t *testing.T) {
+				cluster.playEachStorage(t, func(w *world, configs settings) {
+					w.start()
+					a, b := w.machines[0], w.machines[1]
+					p, _ := w.missNewest(configs, b, a, b)
+					want := []string{"old", "new"}
+					for _, i := range order {
+						w.startNodes(w.machines[i])
+						want = append(want, w.offer(p)...)
+					}
+					for _, i := range stops {
+						w.stopNodes(w.machines[i])
+						want = append(want, w.offer(p)...)
+					}
+					w.recoverAndStartAll(w.machines[stops[0]]) // after the election, it needs no replica's disk
+					w.produce(p, "next")
+					w.wantRecords(p, atOffsets(0, append(want, "next")...))
+					w.wantNothingSetAside()
+				})
+			})
+		}
+	}
+}
+
+func TestStatusNamesTheNodesThatARollbackAwaits(t *testing.T) {
+	cluster.playEachStorage(t, func(w *world, configs settings) {
+		w.start()
+		a, b := w.machines[0], w.machines[1]
+		p, _ := w.missNewest(configs, b, a, b)
+		w.startInTurn(1)
+		w.must(containing(checked(b.conditions())(w), "awaits node 1; start each with its data directory"))
+		w.must(b.electIn("t"))
+		w.produce(p, "next")
+		w.wantRecords(p, atOffsets(0, "old", "next"))
+		w.startNodes(a)
+		w.wantSetAside(a, "new")
+	})
+}
+
+func TestRecoveryFollowsTheStartOfALostNodeAfterARollback(t *testing.T) {
+	cluster.playEachStorage(t, func(w *world, configs settings) {
+		w.start()
+		a, b, c := w.machines[0], w.machines[1], w.machines[2]
+		p, _ := w.missNewest(configs, b, a, b)
+		w.wipeNodes(b)
+		w.startInTurn(0)
+		w.stopNodes(a)
+		if p.row().Seal.Sealed() {
+			w.wantRecoveryToAwait("nodes 2, 3", a)
+		}
+		want := []string{"old", "new"}
+		for _, m := range []*machine{b, c, a} {
+			w.startNodes(m)
+			want = append(want, w.offer(p)...)
+		}
+		w.stopNodes(w.machines...)
+		w.recoverAndStartAll(a)
+		w.wantRecords(p, atOffsets(0, want...))
+		w.wantNothingSetAside()
+	})
+}
+
+// The move would otherwise finish as soon as its target leads.
+func TestRollbackEndsTheMoveOfAnObjectFirstPartition(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p := w.createOn("t", settings{"diskless.enable": "true"}, a)
+		w.produce(p, "old")
+		w.stopNodes(b)
+		w.must(a.reassign(p, b.id))
+		w.sleep(15 * time.Second)
+		older := w.stores().clone()
+		w.produce(p, "new")
+		w.awaitCopies("new", a)
+		w.restoreSharedStores(older)
+		w.startInTurn(0, 1, 2)
+		w.stopNodes(a)
+		w.equal(w.offer(p), []string(nil))
+		w.startInTurn(0)
+		w.stopNodes(a, b, c)
+		w.recoverAndStartAll(a)
+		w.wantValues(p, "old", "new")
+	})
+}
+
+func TestMoveKeepsACopyOfALogThatIsBeyondTheWAL(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p, _ := w.missNewest(settings{"diskless.enable": "true"}, b, a, b)
+		w.startInTurn(0, 1, 2)
+		w.must(b.reassign(p, c.id))
+		w.stopNodes(a, b)
+		w.awaitRow("the move", p, func(row control.Partition) bool { return !slices.Contains(row.Replicas, a.nodeID()) })
+		w.equal(w.offer(p), []string(nil))
+		w.startNodes(a)
+		w.wantSetAside(a, "new")
+	})
+}
+
+func TestTakeOverRepeatsAPurgeThatAWaitingReplicaLacks(t *testing.T) {
+	cluster.playEachStorage(t, func(w *world, configs settings) {
+		w.start()
+		a, b := w.machines[0], w.machines[1]
+		configs["min.insync.replicas"] = "1"
+		p := w.createOn("classic", configs, a, b)
+		w.produce(p, "purged")
+		w.uploadAll(p, 1)
+		older := w.stores().clone()
+		w.sleep(15 * time.Second) // for its disk to notice the rollback
+		w.stopNodes(b)
+		w.must(a.broker().PurgeAcceptingLoss(w.ctx, "classic", broker.History{Gen: 1}))
+		w.produce(p, "first")
+		w.awaitCopies("first", a)
+		w.restoreSharedStores(older)
+		w.startInTurn(1, 2)
+		w.equal(w.offer(p), []string(nil))
+		w.wantTakeOverAdvice(a)
+		w.takeOverOnce(a)
+		w.stopNodes(w.machines...)
+		w.recoverAndStartAll(a)
+		w.wantValues(p, "first")
+	})
+}
+
+// The restored database has the transaction as open, and its abort marker would take the offset of the commit.
+func TestTimeoutAbortsNoTransactionThatADiskHasCommitted(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p := w.createOn("t", settings{"diskless.enable": "true"}, a, b)
+		producer := w.patientProducer()
+		producer.begin(true, p)
+		w.sleep(lease) // for the bucket
+		older := w.stores().clone()
+		w.must(producer.end(true))
+		w.awaitEqual("the marker", func() any { return w.awaitLeader(p).View().LastStable }, 2)
+		w.produce(p, "new")
+		w.awaitCopies("new", a, b)
+		want := w.committedKeys("t")
+		w.restoreSharedStores(older)
+		for _, i := range []int{2, 1, 0} {
+			w.startInTurn(i)
+			w.sleep(10 * time.Minute)
+		}
+		w.stopNodes(w.machines...)
+		w.recoverAndStartAll(a)
+		w.awaitEqual("the committed records", func() any { return w.committedKeys("t") }, want)
+		w.wantNothingSetAside()
+	})
+}
+
+// Release 0.6.0 marks no start, so the late node's own one is the first after the rollback that it can date.
+func TestLateNodeReopensNoPartitionThatAnUnmarkedStartHasContinued(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p, older := w.missNewest(settings{}, b, a, b)
+		older.returnDisks(b, c)
+		w.startUnmarked(b, func() { w.produce(p, "continued value") })
+		w.startInTurn(0)
+		w.require(!p.row().Placement.Rebuilt, "the late log can win an election: %+v", p.row())
+		w.startNodes(b)
+		w.wantValues(p, "old", "continued value")
+		w.wantSetAside(a, "new")
+	})
+}
