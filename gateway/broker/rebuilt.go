@@ -42,11 +42,11 @@ func (b *Broker) electRebuilt(ctx context.Context) {
 		return
 	}
 	if err := b.recordContinuations(ctx, rebuilt, ends); err != nil {
-		b.o.Log.Warn("failed to elect leaders after a rebuild from the bucket; retrying", "err", err)
+		b.o.Log.Warn("failed to elect leaders after a recovery or a rollback; retrying", "err", err)
 		return
 	}
 	failed := b.o.Cluster.Apply(ctx, "elect leader", rules)
-	b.o.Log.Info("electing the replicas with the newest records as leaders after a rebuild from the bucket",
+	b.o.Log.Info("electing the replicas with the newest records as leaders after a recovery or a rollback",
 		"partitions", len(rules), "failed_partitions", len(failed))
 }
 

@@ -53,7 +53,7 @@ func (sw *switcher) diagnose(topic string, p SwitchProgress, st *slotState, uplo
 	}
 	switch v, unpublished := p.View, sw.updates.publishing.Load(); {
 	case p.Placement.Rebuilt:
-		return "the partition awaits its replicas after a recovery", "follow `strandline status`"
+		return "the partition awaits its replicas after a recovery or a rollback", "follow `strandline status`"
 	case sw.offline(p.Leader):
 		return fmt.Sprintf("the leader, node %d, is offline", p.Leader), "restart that node" + override
 	case st.offline:

@@ -97,8 +97,8 @@ type Placement struct {
 	// DiskLost means that the last in-sync replica returned without its data. The partition is
 	// offline until an unclean election.
 	DiskLost bool `json:"disk_lost,omitempty"`
-	// Rebuilt means that the leader and the in-sync replicas were restored from the bucket, which may
-	// have missed elections. The partition is offline until the replicas' logs have been compared.
+	// Rebuilt means that the leader and the in-sync replicas were restored from the bucket or an older
+	// database, which may have missed elections. The partition is offline until the replicas' logs have been compared.
 	Rebuilt bool `json:"rebuilt,omitempty"`
 	// Eligible lists the replicas that are out of sync but have every committed record (KIP-966). It
 	// changes only with the leader epoch.

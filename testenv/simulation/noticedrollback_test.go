@@ -207,3 +207,45 @@ func TestLateNodeReopensNoPartitionThatAnUnmarkedStartHasContinued(t *testing.T)
 		w.wantSetAside(a, "new")
 	})
 }
+
+func TestPlanNamesTheOffsetsOfAnElectedLogThatIsLost(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p, _ := w.missNewest(settings{"diskless.enable": "true"}, b, a, b)
+		w.startInTurn(0, 1, 2)
+		w.stopNodes(a, b, c)
+		w.wipeNodes(a)
+		w.equal(fmt.Sprint(w.applyRecover(recoverOn(c, nil)).Unconfirmed), "[t/0, offsets [1,2)]")
+		w.own.setLost(false)
+		w.startNodes(a, b, c)
+		w.equal(w.offer(p), []string(nil))
+		w.retry("accepting the loss", func() error { return c.admin().Reopen(w.ctx, "t", 0, true) })
+		w.awaitEqual("the end", func() any { return w.awaitLeader(p).View().LogEnd }, 2)
+	})
+}
+
+func TestRollbackToBeforeTheUpgradeAwaitsTheReplicas(t *testing.T) {
+	cluster.playEachStorage(t, func(w *world, configs settings) {
+		w.start()
+		a, b := w.machines[0], w.machines[1]
+		configs["min.insync.replicas"] = "1"
+		p := w.createOn("t", configs, a, b)
+		w.produce(p, "old")
+		w.uploadAll(p, 1)
+		w.crashNodes(w.machines...)
+		w.forgetStarts(control.ClaimRecord{}, w.machines...)
+		older := w.stores().clone()
+		w.startNodes(w.machines...)
+		w.awaitInSync(p, a, b)
+		w.sleep(time.Minute)
+		w.stopNodes(b)
+		w.produce(p, "new")
+		w.awaitCopies("new", a)
+		w.restoreSharedStores(older)
+		w.startInTurn(1)
+		w.equal(w.offer(p), []string(nil))
+		w.startInTurn(0, 2)
+		w.stopNodes(w.machines...)
+		w.recoverAndStartAll(a)
+		w.wantValues(p, "old", "new")
+	})
+}

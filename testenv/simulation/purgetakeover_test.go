@@ -111,7 +111,8 @@ func TestTakeOverOfTheFirstNodeRepeatsAPurge(t *testing.T) {
 		if f.classic.row().Seal.Sealed() { // like any object-first log that is beyond the WAL
 			w.must(containing(checked(w.machines[1].conditions())(w), "run `strandline recover`"))
 			w.stopNodes(w.machines...)
-			w.equal(len(w.applyRecover(recoverOn(w.machines[1], nil)).Unconfirmed), 0)
+			plan := w.applyRecover(recoverOn(w.machines[1], nil))
+			w.equal(fmt.Sprint(plan.Unconfirmed), "[classic/0, offsets [0,2)]") // those that followed the purge
 			w.own.setLost(false)
 			w.startNodes(w.machines...)
 		}
@@ -285,6 +286,17 @@ func TestTakeOverRepeatsAPurgeAfterLaterElections(t *testing.T) {
 
 func replaceWith[T any](value T) func(T) T { return func(T) T { return value } }
 
+// forgetStarts leaves the bucket's claim with the marks of an earlier one, and the database and some disks with none.
+func (w *world) forgetStarts(earlier control.ClaimRecord, disks ...*machine) {
+	held, _, err := control.ReadClaim(w.ctx, w.bucket)
+	w.must(err)
+	checked(control.UpdateMarks(w.ctx, w.bucket, held.Generation, replaceWith(earlier.History().Marks)))(w)
+	w.unmarkDatabase()
+	for _, m := range disks {
+		w.forgetClaim(m)
+	}
+}
+
 // startUnmarked runs a node for a while as release 0.6.0 would, which records no start.
 func (w *world) startUnmarked(m *machine, meanwhile func()) {
 	held, _, err := control.ReadClaim(w.ctx, w.bucket)
@@ -292,9 +304,7 @@ func (w *world) startUnmarked(m *machine, meanwhile func()) {
 	w.startInTurn(int(m.id - 1))
 	meanwhile()
 	w.stopNodes(m)
-	checked(control.UpdateMarks(w.ctx, w.bucket, held.Generation, replaceWith(held.History().Marks)))(w)
-	w.unmarkDatabase()
-	w.forgetClaim(m)
+	w.forgetStarts(held, m)
 	w.sleep(time.Minute)
 }
 

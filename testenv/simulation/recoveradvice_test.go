@@ -107,7 +107,7 @@ func TestAdviceAfterTheDatabaseWasReplaced(t *testing.T) {
 		w.database.Store(recovered)
 
 		w.startNodes(a, b)
-		w.leaderlessSteps(a, "the recovery awaits node 3;")
+		w.leaderlessSteps(a, "its election awaits node 3;")
 		err = a.admin().Reopen(w.ctx, "t", 0, false)
 		lossy := regexp.MustCompile("--accept-loss|--unclean")
 		w.require(err != nil && !lossy.MatchString(err.Error()), "a reopening returns %v", err)

@@ -67,8 +67,8 @@ func (s *state) passLostCommits(o opening, keep bool) (at tiers.Offset, replaces
 // this replica and the bucket go.
 func (s *state) passLongerLog(o opening, own, walEnd tiers.Offset) error {
 	lost := fmt.Errorf("offsets [%d,%d) are only on another replica's disk, which failed before it could continue the "+
-		"write-ahead log: start that node, or skip these offsets with `strandline topic reopen TOPIC --accept-loss`",
-		own, o.continuations.last)
+		"write-ahead log: start that node; if its log is lost or set aside, skip these offsets with "+
+		"`strandline topic reopen TOPIC --accept-loss`", own, o.continuations.last)
 	switch {
 	case !o.deps.AcceptLoss:
 		return &seal.LostSegmentError{WALStart: o.continuations.last, Err: lost}

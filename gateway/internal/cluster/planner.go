@@ -282,7 +282,7 @@ func (s *State) planSpread(topics map[tiers.TopicID]control.Topic, newcomers nod
 		return !slices.ContainsFunc(t.Partitions, inBucket)
 	})
 	pl := s.newPlanner(objectFirst, func(_ control.Topic, p control.Partition) bool {
-		return inBucket(p) && s.settled(p)
+		return inBucket(p) && s.settled(p) && s.Node(p.Leader).Health.Offline == 0 // its log may be beyond the WAL
 	})
 	pl.receivers = newcomers
 	pl.balance()

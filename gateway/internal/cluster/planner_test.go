@@ -76,6 +76,12 @@ func TestSpreadMovesOnlyObjectFirstPartitionsToNewNodes(t *testing.T) {
 	if got, want := describe(moves), "wal0 [3], wal1 [3]"; got != want {
 		t.Errorf("planned %q, want %q", got, want)
 	}
+
+	failing := nodes("ooo")
+	failing.Node(1).Health.Offline = 1
+	if moves := failing.planSpread(map[tiers.TopicID]control.Topic{sealed.ID: sealed}, nodeIDs{3}); len(moves) > 0 {
+		t.Errorf("planned %q for a leader with an offline log", describe(moves))
+	}
 }
 
 // Topics are created on some nodes, and then more nodes join.

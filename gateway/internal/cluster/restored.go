@@ -38,6 +38,7 @@ func (m *Member) recordRollback(ctx context.Context, disk Disk, topics []control
 		}
 		if len(due) > 0 {
 			s.Claim.Follows = nil // no operator has agreed to repeat the purges of these
+			// A partition that awaits its replicas for another reason may have had a leader since.
 			if !s.AwaitedSince.IsZero() || !slices.ContainsFunc(topics, hasRebuilt) {
 				s.AwaitedSince = s.Restored
 			}

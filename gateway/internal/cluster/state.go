@@ -45,8 +45,8 @@ type State struct {
 	Removed map[tiers.NodeID]int64 `json:"removed,omitempty"`
 	// Restored is the first start after the last rollback that a node has noticed. Release 0.6.0 drops it.
 	Restored time.Time `json:"restored,omitzero"`
-	// AwaitedSince is the counterpart of Claim.Follows for the partitions that await their replicas because of a
-	// rollback or a take-over, and is dropped with it. It gives no permission to repeat a purge.
+	// AwaitedSince is a time after which no partition with Placement.Rebuilt has had a leader in its current history.
+	// A rollback or a take-over sets it. Unlike Claim.Follows, it gives no permission to repeat a purge.
 	AwaitedSince time.Time `json:"awaited_since,omitzero"`
 
 	record control.ClusterRecord

@@ -213,14 +213,17 @@ func (all Marks) LastBefore(t time.Time) Starts {
 }
 
 // FirstAfterRollback returns the time of the first start that is certain to have followed a rollback, given the claim
-// of a directory that has noticed it. It is zero if the directory has seen the last start, or none at all.
+// of a directory that has noticed it. It is zero if there is none.
 func (all Marks) FirstAfterRollback(seen *Claim) time.Time {
 	unseen := all.list[all.lastIn(seen.Marks)+1:]
-	if len(unseen) == 0 || len(unseen) == len(all.list) {
-		return time.Time{}
+	switch ran := seen.Reached.Ran; {
+	case len(unseen) == len(all.list): // as for a copy from before release 0.6.0 was upgraded
+		unseen = slices.DeleteFunc(slices.Clone(unseen), func(m mark) bool { return ran == 0 || m.first <= ran })
+	case len(unseen) > 0 && !all.BeganBehind(seen.Marks, seen.Reached):
+		unseen = unseen[len(unseen)-1:] // the directory may have crashed before it recorded the others
 	}
-	if !all.BeganBehind(seen.Marks, seen.Reached) { // the directory may have crashed before it recorded the others
-		unseen = unseen[len(unseen)-1:]
+	if len(unseen) == 0 {
+		return time.Time{}
 	}
 	return time.UnixMilli(unseen[0].first).UTC()
 }

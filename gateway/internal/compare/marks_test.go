@@ -189,6 +189,9 @@ func TestFirstStartAfterARollback(t *testing.T) {
 		"missed an earlier start":   {Claim{Marks: first, Holder: Holder{Reached: ran(12)}}, time.UnixMilli(200)},
 		"has seen the last start":   {Claim{Marks: restored}, time.Time{}},
 		"has no start of this list": {Claim{Marks: withStarts(Marks{}, ran(1), 5)}, time.Time{}},
+		"ran without any of them": {
+			Claim{Marks: withStarts(Marks{}, ran(1), 5), Holder: Holder{Reached: ran(40)}}, time.UnixMilli(100),
+		},
 	} {
 		if got := restored.FirstAfterRollback(&c.seen); !got.Equal(c.want) {
 			t.Errorf("%s: got %v, want %v", name, got, c.want)

@@ -142,12 +142,13 @@ func (s Shared) leaderSteps(state *cluster.State, t control.Topic, p control.Par
 			runOn("start the nodes that have its replicas, which this lists", "topic describe", t.Name), lastResort,
 		}
 	case len(awaited) == 0:
-		return []client.Step{recheck("wait until its replicas have compared their logs after the recovery")}
+		return []client.Step{recheck("wait until its replicas have compared their logs")}
 	default:
 		nodes := human.Plural(len(awaited), "node ", "nodes ") +
 			strings.ReplaceAll(strings.Trim(fmt.Sprint(awaited), "[]"), " ", ", ")
 		return []client.Step{
-			recheck("the recovery awaits " + nodes + "; start each with its data directory, or an empty one if that is lost"),
+			recheck("after a recovery or a rollback, its election awaits " + nodes +
+				"; start each with its data directory, or, last, with an empty one if that is lost"),
 			elect("only if such a node cannot be replaced, give up the records that it alone may have"),
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/gateway/internal/acceptedloss"
 	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/promotion"
 	"github.com/strandline-io/strandline/gateway/rebuild"
@@ -92,6 +93,7 @@ func (s *Survey) rebuiltExtents(c Choice, rep *rebuild.Report) (extents []extent
 		}
 		if old, ok := surviving[id]; ok && old.Gen == e.gen {
 			e.known.End = max(e.known.End, s.uploaded[id], s.inWAL[id].End)
+			e.known.End = max(e.known.End, s.elected[acceptedloss.History{ID: id, Gen: e.gen}])
 		}
 		e.known.End = max(e.known.End, rep.LostTail(id, e.gen)) // an interrupted run has dropped its rows
 		if gen := s.logs.Logs[id].History; gen > e.gen {        // the rebuild follows the disk's purge

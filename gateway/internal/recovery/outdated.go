@@ -106,21 +106,24 @@ func (s *Survey) laterRecords() []string {
 	})
 }
 
-// awaitedRecords describes the object-first partitions whose last election has found a log beyond the WAL. That log may
+// inspectElections finds the object-first partitions whose last election has found a log beyond the WAL. That log may
 // be on any machine, and its leader continues after it only during a recovery.
-func (s *Survey) awaitedRecords() []string {
+func (s *Survey) inspectElections() {
 	recorded, err := acceptedloss.Decode(lossDocument(s.state))
-	if err != nil || s.pending.Rebuilt { // the nodes report an undecodable document
-		return nil
+	if err != nil { // the nodes report that
+		return
 	}
-	byHistory := acceptedloss.ByHistory(recorded.Continuations)
-	return s.describePartitions(func(id tiers.PartitionID, p control.Partition) string {
-		all := byHistory[acceptedloss.History{ID: id, Gen: p.Gen}]
-		if len(all) > 0 && all[len(all)-1].At > max(s.inWAL[id].End, p.LogStart, p.Seal.Offset) {
-			return "has later object-first records on a node's disk"
+	s.elected = map[acceptedloss.History]tiers.Offset{}
+	for _, c := range recorded.Continuations {
+		s.elected[c.History()] = c.At
+	}
+	s.noteOutdated(s.describePartitions(func(id tiers.PartitionID, p control.Partition) string {
+		end := s.elected[acceptedloss.History{ID: id, Gen: p.Gen}]
+		if end > max(s.inWAL[id].End, p.LogStart, p.Seal.Offset) && !s.pending.Rebuilt {
+			return "has had later object-first records on a node's disk"
 		}
 		return ""
-	})
+	}))
 }
 
 // unrecordedEvictions describes the logs of a single node that have evicted a segment whose row is unfinished.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/backup"
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/acceptedloss"
 	"github.com/strandline-io/strandline/gateway/internal/advice"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/internal/compare"
@@ -66,6 +67,7 @@ type Survey struct {
 	state      control.State // without segments
 	uploaded   map[tiers.PartitionID]tiers.Offset
 	inWAL      map[tiers.PartitionID]wal.StoredLog
+	elected    map[acceptedloss.History]tiers.Offset     // the last continuation of each log
 	commits    int64                                     // the entries of its write-ahead log
 	unfinished map[tiers.PartitionID]tiers.RemoteSegment // the last row of an upload in progress
 	members    cluster.Inspection
@@ -338,7 +340,7 @@ func (s *Survey) inspectCluster(ctx context.Context) error {
 	s.marked, s.pending = pending != nil, *cmp.Or(pending, &Pending{})
 	s.NodesAway = s.members.Halted == "" && len(s.members.AwaySinceRollback(s.site.Node, s.site.Disk)) > 0
 	err = s.inspectLocalReplicas()
-	s.noteOutdated(s.awaitedRecords())
+	s.inspectElections()
 	return err
 }
 
