@@ -86,9 +86,9 @@ func (b *Broker) recordContinuations(
 // checkContinued guards the uses of the WAL that need no leader. It fails while a disk may have records beyond the
 // WAL's end, whose offsets a batch or a marker would take.
 func (h *host) checkContinued(ctx context.Context, s *slot) error {
-	id := s.identity
+	id, deleted := s.identity, s.deleted.Load() != nil
 	switch {
-	case s.continued.Load() || h.o.Cluster == nil || h.losses == nil || s.deleted.Load() != nil:
+	case s.continued.Load() || h.o.Cluster == nil || h.losses == nil || deleted:
 		return nil
 	case id.Leader == noLeader:
 		return errRebuilt(id)

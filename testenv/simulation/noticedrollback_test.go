@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	admin "github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
 )
@@ -247,5 +248,19 @@ func TestRollbackToBeforeTheUpgradeAwaitsTheReplicas(t *testing.T) {
 		w.stopNodes(w.machines...)
 		w.recoverAndStartAll(a)
 		w.wantValues(p, "old", "new")
+	})
+}
+
+func TestAdviceAfterARollbackNamesTheLongestLog(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p, _ := w.missNewest(settings{"diskless.enable": "true"}, b, a, b)
+		w.startInTurn(0)
+		w.equal(a.broker().Cluster().ForecastUnclean(w.ctx, p.id())[p.id()].End, 2)
+		w.startInTurn(1, 2)
+		conditions := checked(b.conditions())(w)
+		i := slices.IndexFunc(conditions, func(c admin.Condition) bool { return c.Code == "partition-offline" })
+		w.require(i >= 0, "no partition is offline: %v", conditions)
+		w.must(containing(conditions[i].Cause, a.recoveryAdvice()))
+		w.must(containing(conditions[i].Next[0].Text, "run `strandline recover` once"))
 	})
 }

@@ -55,7 +55,7 @@ func (w *world) recoverAndStartAll(on *machine) {
 func (w *world) wantRecoveryToAwait(nodes string, on *machine) {
 	w.sleep(2 * lease)
 	_, err := w.recoverOnce(recoverOn(on, nil))
-	w.rejected(err, "without "+nodes+", which a recovery would now lock out")
+	w.rejected(err, "and "+nodes+" must also come online")
 }
 
 func TestRecoverAwaitsTheNodesThatMissARollback(t *testing.T) {

@@ -213,7 +213,7 @@ func (b ballot) forecast(s *State, p control.Partition) Forecast {
 			f.Older = append(f.Older, id)
 		}
 		if id == f.Leader {
-			f.End = e.Offset
+			f.End = max(e.Offset, e.OnDisk) // a disk can go beyond an older WAL
 		} else if n := e.Offset - e.divergesAt(b.ends[f.Leader]); n > 0 {
 			f.Discarded[id] = int64(n)
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/gateway/internal/needed"
+	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -79,12 +80,14 @@ func (n Node) Conditions() []client.Condition {
 			recheck("start the standby, or name another one in synchronous_standby_names"))
 	}
 	l.addEach(DatabaseSettings, n.Database.Settings, recheck("change that setting"))
-	const bare = "`strandline recover" // the tiers know no configuration
 	for i, c := range l.items {
-		l.items[i].Cause = strings.ReplaceAll(c.Cause, bare+"`", bare+n.ConfigFlags+"`")
+		l.items[i].Cause = strings.ReplaceAll(c.Cause, bareRecover+"`", bareRecover+n.ConfigFlags+"`")
 	}
 	return l.items
 }
+
+// bareRecover begins the command as the tiers quote it, which know no configuration.
+const bareRecover = "`strandline recover"
 
 // serious adds a condition that stops the clients of a single node. A cluster has other replicas.
 func (n Node) serious(l *list, code, cause string, next ...client.Step) {
@@ -117,7 +120,8 @@ func (n Node) judgeDisk(l *list) {
 		}
 		l.add(LogsSetAside, cause,
 			recheck("to keep a log's records, choose an unused topic name, copy the subdirectory h1, or a later one after "+
-				"a purge, to DIR/TOPIC-0, and run `strandline import TOPIC --log-dir DIR --yes`; then remove each directory"))
+				"a purge, to DIR/TOPIC-N for partition N, and run `strandline import TOPIC --log-dir DIR --yes`; then "+
+				"remove each directory"))
 	}
 	l.addEach(WritesDelayed, n.DelayedWrites, recheck("raise copy.workers or the bucket's rate limits, or grow the disk"))
 }
@@ -145,12 +149,7 @@ func (n Node) judgePartitions(l *list) {
 	}
 	h := n.Broker
 	for i, tp := range h.OfflineAt[:min(len(h.OfflineAt), maxNamed)] {
-		n.serious(l, PartitionOffline, h.Offline[i],
-			runOn("remove the cause, then open the partition", "topic reopen", argument(tp)),
-			recheck("if records are missing and you have a backup, stop all nodes, run `strandline recover --backup "+
-				"BACKUP` and start them"),
-			lossy(runOn("if records are missing and no copy is left, accept their loss",
-				"topic reopen", argument(tp), "--accept-loss")))
+		n.serious(l, PartitionOffline, h.Offline[i], n.offlineSteps(tp, h.Offline[i])...)
 	}
 	if more := len(h.OfflineAt) - maxNamed; more > 0 {
 		n.serious(l, PartitionOffline,
@@ -162,6 +161,20 @@ func (n Node) judgePartitions(l *list) {
 	}
 	l.addErr(ConsolidationFailing, h.Consolidation,
 		runOn("check the partition's records", "verify", argument(h.ConsolidationAt), "--deep"))
+}
+
+// offlineSteps begins with a recovery if the cause advises one, since no other step then keeps every record.
+func (n Node) offlineSteps(tp tiers.TopicPartition, cause string) (steps []client.Step) {
+	if strings.Contains(cause, bareRecover+"`") {
+		steps = append(steps, recheck("stop all nodes, run "+bareRecover+n.ConfigFlags+"` once for all partitions, "+
+			"and start them"))
+	}
+	return append(steps,
+		runOn("remove the cause, then open the partition", "topic reopen", argument(tp)),
+		recheck("if records are missing and you have a backup, stop all nodes, run `strandline recover --backup "+
+			"BACKUP` and start them"),
+		lossy(runOn("if records are missing and no copy is left, accept their loss",
+			"topic reopen", argument(tp), "--accept-loss")))
 }
 
 func restoreBucket() client.Step { return doctor("restore the node's access to the bucket") }

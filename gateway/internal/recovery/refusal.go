@@ -51,11 +51,11 @@ func (s *Survey) Refusal(c Choice) error {
 	case OtherHistory:
 		return s.diverged(src.left, src)
 	case NodesMissRollback:
-		text = fmt.Sprintf("the cluster has been started since its database and bucket were rolled back, but without "+
-			"%s, which a recovery would now lock out with any newer records; if no client has written since and you "+
-			"still have the copies, restore both again and run `strandline recover` before any node starts; otherwise "+
-			"stop the producers, start all nodes (last, with an empty data directory, any whose disk is lost), follow "+
-			"what they print, and repeat this command if `strandline status` still asks for it",
+		text = fmt.Sprintf("a node has started on the rolled-back database and bucket, and %s must also come online, "+
+			"or a recovery would reject their disks and any newer records on them. If no client has written since, you "+
+			"can restore both stores again, and run `strandline recover` before any node starts. Otherwise stop the "+
+			"producers, start all nodes, and follow `strandline status`. Start a node whose disk is lost last, with an "+
+			"empty data directory",
 			nodeList(s.members.AwaySinceRollback(s.site.Node, s.site.Disk)))
 	case NeedsEmptyDatabase:
 		text = "the control database must be replaced: name an empty database or a new schema with --control, " +
