@@ -21,6 +21,11 @@ import (
 // purgeAfterCopies copies the stores with "purged", and then purges the topic and writes some values. No node runs.
 func (w *world) purgeAfterCopies(configs settings, values ...string) (*fork, stores) {
 	w.start()
+	return w.copyAndPurge(configs, values...)
+}
+
+// copyAndPurge is purgeAfterCopies for nodes that are running.
+func (w *world) copyAndPurge(configs settings, values ...string) (*fork, stores) {
 	m, p := w.machines[0], w.createOn("classic", configs, w.machines...)
 	w.produce(p, "purged")
 	w.uploadAll(p, 1)
@@ -227,7 +232,9 @@ func TestLogsOfAPurgeAreSetAsideAfterAMissedRollback(t *testing.T) {
 
 // continueWithoutPurge recovers a cluster in which only the first node has the purge, and elects another without it.
 func (w *world) continueWithoutPurge(configs settings) (*fork, stores) {
-	f, saved := w.purgeAfterCopies(configs, "first", "second")
+	w.start()
+	w.createOn("awaited", nil, w.machines[0]) // so that the recovery has not ended when that node returns
+	f, saved := w.copyAndPurge(configs, "first", "second")
 	saved.returnDisks(w.machines[1:]...)
 	saved.backup = f.older.Clone()
 	w.applyRecover(w.newRecoverRun(losePurge["lost"](f, saved)))

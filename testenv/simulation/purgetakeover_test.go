@@ -144,10 +144,11 @@ func TestTakeOverAwaitsAReplicaWithALaterPurge(t *testing.T) {
 
 // The failed start has renewed the node's lease, but has led nothing.
 func TestFailedTakeOverCanBeRepeated(t *testing.T) {
-	directed(t, func(w *world, a, b, _ *machine) {
+	directed(t, func(w *world, a, b, c *machine) {
 		p, older := w.purgeOn(nil, a, b)
 		w.produce(p, "first")
 		w.restoreSharedStores(older)
+		older.returnDisks(c) // which then notices nothing, so that no partition awaits its replicas
 		w.startInTurn(2)
 		name := a.glob("*-0/partition.metadata")[0]
 		w.must(a.currentDisk().Rename(name, "/moved"))

@@ -20,20 +20,27 @@ func (w *world) startInTurn(order ...int) {
 	}
 }
 
-// The first node to start leads, but stays offline, because its log is beyond the WAL.
+// The leader stays offline, because its log is beyond the WAL. It is the first node to start if that cannot date the
+// rollback, and otherwise the one with the longest log.
 func TestFollowersKeepTheirLogsAfterARollbackToPhase1(t *testing.T) {
 	for _, evicts := range []bool{false, true} {
-		for _, order := range [][]int{{0, 1, 2}, {2, 1, 0}} {
-			t.Run(fmt.Sprint("evicts=", evicts, ",order=", order), func(t *testing.T) {
+		for _, c := range []struct {
+			order   []int
+			undated bool
+		}{{[]int{0, 1, 2}, true}, {[]int{2, 1, 0}, true}, {[]int{0, 1, 2}, false}} {
+			t.Run(fmt.Sprintf("evicts=%v,order=%v,undated=%v", evicts, c.order, c.undated), func(t *testing.T) {
 				cluster.play(t, func(w *world) {
 					f, saved := w.crashAfterPhase1(evicts)
 					w.bucket = saved.bucket
 					w.restoreDatabase(saved.database)
-					w.startInTurn(order...)
+					if c.undated {
+						w.forgetClaim(w.machines[c.order[0]])
+					}
+					w.startInTurn(c.order...)
 					w.stopNodes(w.machines...)
 					w.applyRecover(recoverOn(w.machines[1], nil))
 					w.own.setLost(false)
-					w.startInTurn(order...)
+					w.startInTurn(c.order...)
 					w.wantWholeLog(f.classic)
 				})
 			})
