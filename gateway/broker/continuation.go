@@ -86,10 +86,10 @@ func (b *Broker) recordContinuations(
 // checkContinued guards the uses of the WAL that need no leader. It fails while a disk may have records beyond the
 // WAL's end, whose offsets a batch or a marker would take.
 func (h *host) checkContinued(ctx context.Context, s *slot) error {
-	id, deleted := s.identity, s.deleted.Load() != nil
+	id := s.identity
 	switch {
-	case s.continued.Load() || h.o.Cluster == nil || h.losses == nil || deleted:
-		return nil
+	case s.continued.Load() || h.o.Cluster == nil || h.losses == nil || s.deleted.Load() != nil:
+		return nil //nolint:nilerr // a deleted topic must not hold up the markers of other partitions
 	case id.Leader == noLeader:
 		return errRebuilt(id)
 	}
