@@ -90,7 +90,7 @@ func ImportControl(ctx context.Context, c Config, raw []byte, log hclog.Logger) 
 		return st, err
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
-	return st, cluster.Bind(ctx, store, b, cluster.Claim{Replaces: holder}, false, func() error {
+	return st, cluster.Bind(ctx, store, b, cluster.Origin{Replaces: holder}, func() error {
 		// The IDs come first, because nodes can start on a database that has the rest.
 		if err := replaceTransactions(ctx, store, rows); err != nil {
 			return err

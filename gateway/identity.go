@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io/fs"
 	"slices"
+	"time"
 
 	"github.com/google/uuid"
 
@@ -84,6 +85,9 @@ func (n *Node) describeDisk(ctx context.Context) (cluster.Disk, error) {
 	disk.LastPurge = func(id tiers.PartitionID) (cluster.Purge, bool, error) {
 		purge, ok, err := local.LastPurge(n.d.FS, broker.PartitionDir(n.c.DataDir, id))
 		return cluster.Purge(purge), ok, err
+	}
+	disk.CreatedAt = func(id tiers.PartitionID, gen tiers.HistoryGen) (time.Time, error) {
+		return local.CreatedAt(n.d.FS, broker.PartitionDir(n.c.DataDir, id), gen)
 	}
 	disk.SetAside, disk.SetNewerAside = n.setReplicaAside, n.setNewerLogsAside
 	disk.Adopt = func(topics []control.Topic, outdated bool) error {

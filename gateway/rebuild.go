@@ -15,7 +15,6 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/sqlite"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
-	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/promotion"
 	"github.com/strandline-io/strandline/gateway/internal/recovery"
 	"github.com/strandline-io/strandline/gateway/rebuild"
@@ -66,6 +65,7 @@ type RebuildDeps struct {
 	recovering bool             // see rebuild.Options.Recovering
 	survey     *recovery.Survey // has the evidence of a cluster's data directory too
 	outdated   string           // why the previous database is no evidence that the bucket is current
+	lostMoves  cluster.LostMoves
 }
 
 // RebuildConfirmer can end a rebuild before its first write to the bucket, by returning an error.
@@ -137,11 +137,11 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 			o.Survivor = previous.Survivor(ctx, d.KeepDatabase)
 		}
 	}
-	var starts compare.Starts // only a recovery lets a cluster's nodes repeat purges, because its plan says so
+	origin := cluster.Origin{LostMoves: d.lostMoves}
 	if d.InPlace && c.Control == "" {
 		o.DiskSawAllStarts, err = recovery.SawAllStarts(ctx, base.FS, c.DataDir, reader)
-	} else if d.InPlace && d.survey != nil {
-		starts, err = d.survey.LastStarts(ctx, reader)
+	} else if d.InPlace && d.survey != nil { // only a recovery lets nodes repeat purges, because its plan says so
+		origin.Follows, err = d.survey.LastStarts(ctx, reader)
 	}
 	if err != nil {
 		return rep, err
@@ -176,7 +176,7 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 		})
 	}
 	if c.Control != "" {
-		return rebuildCluster(ctx, c, d.Store, b, o, rep, starts)
+		return rebuildCluster(ctx, c, d.Store, b, o, rep, origin)
 	}
 	return rebuildNode(ctx, c, base, b, o)
 }
@@ -216,10 +216,10 @@ func rebuildNode(
 }
 
 // rebuildCluster restores the control database into an empty database: into, or c.Control if it is nil.
-// inspected is the report of the read-only pass, and starts is as in cluster.Claim.Follows.
+// inspected is the report of the read-only pass, and origin has what a recovery adds.
 func rebuildCluster(
 	ctx context.Context, c Config, into control.Store, b remote.Bucket, o rebuild.Options, inspected rebuild.Report,
-	starts compare.Starts,
+	origin cluster.Origin,
 ) (rep rebuild.Report, err error) {
 	if into == nil {
 		if into, err = openPostgres(ctx, c, o.Now); err != nil {
@@ -238,8 +238,8 @@ func rebuildCluster(
 		}
 	}
 	o.Instance, o.KeepReplicas = "rebuild-"+uuid.NewString(), true
-	claim := cluster.Claim{Replaces: o.Instance, Follows: starts}
-	err = cluster.Bind(ctx, store, b, claim, !o.InPlace, func() (err error) {
+	origin.Replaces, origin.EmptyDisks = o.Instance, !o.InPlace
+	err = cluster.Bind(ctx, store, b, origin, func() (err error) {
 		if loader, ok := into.(transactionLoader); ok {
 			if err := replaceTransactions(ctx, loader, nil); err != nil {
 				return err

@@ -310,6 +310,7 @@ func (r *recoverer) rebuild(ctx context.Context) error {
 		PreviousControl: r.d.PreviousControl, PreviousStore: r.d.PreviousStore, Progress: r.d.Progress, Confirm: r,
 		FS: r.d.FS, Store: r.d.Store, Bucket: r.d.Bucket, Log: r.d.Log, Now: r.d.Now,
 		recovering: true, survey: r.survey, outdated: r.survey.Outdated(r.choice),
+		lostMoves: r.survey.LostMoves(r.choice),
 	})
 	switch {
 	case advisesRebuild(err):

@@ -70,6 +70,7 @@ func (b *Broker) registerMethods() {
 	if b.o.Cluster != nil {
 		b.o.Cluster.AskWith(b.askReplicas)
 		b.o.Cluster.ContinueWith(b.recordContinuations)
+		b.o.Cluster.LeaveWith(b.checkLeaving)
 	}
 }
 

@@ -134,7 +134,7 @@ func (h *host) removeReplica(s *slot) {
 		// An object-first replica is in sync without a copy of the WAL, whose lost records may not be uploaded yet.
 		// After a rollback, its log can also have records that the WAL no longer knows.
 		if err == nil && s.identity.Seal.Sealed() &&
-			(h.o.recovering() || partition.IsBeyondWAL(h.o.FS, dir, s.identity.Gen)) {
+			(h.o.recovering() || partition.MayBeBeyondWAL(h.o.FS, dir, s.identity.Gen)) {
 			err = h.setAsideWith(id, func(aside string) error { return h.o.FS.Rename(dir, aside) })
 			if errors.Is(err, fs.ErrNotExist) {
 				err = nil

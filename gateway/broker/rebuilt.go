@@ -24,8 +24,8 @@ func (b *Broker) electRebuilt(ctx context.Context) {
 	var replicas []cluster.Replica
 	for _, e := range b.Catalog().entries {
 		for i, p := range e.topic.Partitions {
-			if p.Placement.Rebuilt && p.Leader == b.o.Node.ID {
-				id := e.slots[i].identity
+			id := e.slots[i].identity
+			if p.Placement.Rebuilt && p.Leader == b.o.Node.ID && b.o.Cluster.MayElectRebuilt(id.ID, p) {
 				rebuilt[id.ID], replicas = p, append(replicas, replicasOf(id)...)
 			}
 		}
@@ -48,6 +48,15 @@ func (b *Broker) electRebuilt(ctx context.Context) {
 	failed := b.o.Cluster.Apply(ctx, "elect leader", rules)
 	b.o.Log.Info("electing the replicas with the newest records as leaders after a recovery or a rollback",
 		"partitions", len(rules), "failed_partitions", len(failed))
+}
+
+// checkLeaving is a cluster.LeaveFunc. A recovery can wait for a node that is lost, so that one may leave.
+func (b *Broker) checkLeaving(ctx context.Context, id tiers.PartitionID, online bool) error {
+	if b.host.checkContinuedByID(ctx, id) == nil && (!online || !b.o.recovering()) {
+		return nil
+	}
+	return tiers.E(tiers.InvalidRequest, "", "", "after a recovery or a rollback, a replica may have records that "+
+		"the bucket lacks: follow `strandline status`, and move the partition once `strandline status --check` passes")
 }
 
 func (o *Options) recovering() bool { return o.Recovering != nil && o.Recovering() }

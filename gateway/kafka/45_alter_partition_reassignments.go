@@ -11,7 +11,6 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/access"
-	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -70,7 +69,8 @@ func (s *Server) reassign(ctx context.Context, req *kmsg.AlterPartitionAssignmen
 		case target != nil && len(target) != factor && !req.AllowReplicationFactorChange:
 			return failedWith(kerr.InvalidReplicationFactor.Code, fmt.Sprintf("The request does not allow the replication factor to change from %d to %d.", factor, len(target)))
 		default:
-			return partitionResult{rule: cluster.Reassign(target)}
+			t, _ := s.dir.Topic(names[i].Topic)
+			return partitionResult{rule: s.member.Reassign(ctx, tiers.PartitionID{Topic: t.ID, Index: p.Index}, target)}
 		}
 	})
 }

@@ -454,6 +454,7 @@ func TestReassignmentDropsNoLogThatARecoveryNeeds(t *testing.T) {
 		w.equal(p.row().Leader, a.id)
 		w.wantRecords(p, atOffsets(0, values...))
 
+		a.allowEveryMove()
 		w.must(a.reassign(p, c.id)) // too early
 		w.awaitEqual("the old replica", func() any { return a.glob("*-0") }, "[]")
 		release()

@@ -30,11 +30,7 @@ func (w *world) offer(p *partition) (acknowledged []string) {
 
 // missNewest writes "new" after a copy of the stores, in which a replica that lacks it is still in sync.
 func (w *world) missNewest(configs settings, stale *machine, replicas ...*machine) (*partition, stores) {
-	configs["min.insync.replicas"] = "1"
-	p := w.createOn("t", configs, replicas...)
-	w.produce(p, "old")
-	w.uploadAll(p, 1)
-	w.awaitInSync(p, replicas...)
+	p := w.createOld(configs, replicas...)
 	older := w.stores().clone()
 	w.sleep(15 * time.Second) // for its disk to notice the rollback
 	w.stopNodes(stale)
@@ -78,7 +74,7 @@ func TestStatusNamesTheNodesThatARollbackAwaits(t *testing.T) {
 		a, b := w.machines[0], w.machines[1]
 		p, _ := w.missNewest(configs, b, a, b)
 		w.startInTurn(1)
-		w.must(containing(checked(b.conditions())(w), "awaits node 1; start each with its data directory"))
+		w.must(containing(checked(b.conditions())(w), "awaits nodes 1, 3; start each with its data directory"))
 		w.must(b.electIn("t"))
 		w.produce(p, "next")
 		w.wantRecords(p, atOffsets(0, "old", "next"))
@@ -110,8 +106,8 @@ func TestRecoveryFollowsTheStartOfALostNodeAfterARollback(t *testing.T) {
 	})
 }
 
-// The move would otherwise finish as soon as its target leads.
-func TestRollbackEndsTheMoveOfAnObjectFirstPartition(t *testing.T) {
+// The move finishes as soon as its target leads.
+func TestRollbackKeepsTheOldReplicaOfAMovingPartition(t *testing.T) {
 	directed(t, func(w *world, a, b, c *machine) {
 		p := w.createOn("t", settings{"diskless.enable": "true"}, a)
 		w.produce(p, "old")
@@ -132,16 +128,34 @@ func TestRollbackEndsTheMoveOfAnObjectFirstPartition(t *testing.T) {
 	})
 }
 
-func TestMoveKeepsACopyOfALogThatIsBeyondTheWAL(t *testing.T) {
+// The database has only the lost disk as in sync, although the other replica has caught up since.
+func TestAutomaticUncleanElectionAwaitsTheReplicasAfterARollback(t *testing.T) {
 	directed(t, func(w *world, a, b, c *machine) {
-		p, _ := w.missNewest(settings{"diskless.enable": "true"}, b, a, b)
+		p := w.createOld(settings{"unclean.leader.election.enable": "true"}, a, b)
+		w.stopNodes(b)
+		w.awaitInSync(p, a)
+		older := w.stores().clone()
+		w.startNodes(b)
+		w.awaitInSync(p, a, b)
+		w.produce(p, "new")
+		w.restoreSharedStores(older)
+		w.wipeNodes(a)
+		w.equal(w.startBesideProducer(p, c, a), []string(nil))
+		w.wantRecovered(p, b, append([]string{"old", "new"}, w.startBesideProducer(p, b)...)...)
+	})
+}
+
+func TestPlanNamesAnUnreadableRecordOfElections(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		w.missNewest(settings{"diskless.enable": "true"}, b, a, b)
 		w.startInTurn(0, 1, 2)
-		w.must(b.reassign(p, c.id))
-		w.stopNodes(a, b)
-		w.awaitRow("the move", p, func(row control.Partition) bool { return !slices.Contains(row.Replicas, a.nodeID()) })
-		w.equal(w.offer(p), []string(nil))
-		w.startNodes(a)
-		w.wantSetAside(a, "new")
+		w.stopNodes(a, b, c)
+		store := w.database.Load()
+		writer := control.DocumentWriter{Store: store, Session: checked(store.OpenSession(w.ctx, 9))(w)}
+		w.must(writer.Update(w.ctx, "accepted-losses", "", func([]byte) ([]byte, error) { return []byte("[]"), nil }))
+		plan := w.applyRecover(recoverOn(c, nil))
+		w.must(containing(plan.Unknown, "that an election has found only on a node's disk"))
+		w.require(plan.Summary != "", "there is nothing to recover")
 	})
 }
 
@@ -228,10 +242,7 @@ func TestRollbackToBeforeTheUpgradeAwaitsTheReplicas(t *testing.T) {
 	cluster.playEachStorage(t, func(w *world, configs settings) {
 		w.start()
 		a, b := w.machines[0], w.machines[1]
-		configs["min.insync.replicas"] = "1"
-		p := w.createOn("t", configs, a, b)
-		w.produce(p, "old")
-		w.uploadAll(p, 1)
+		p := w.createOld(configs, a, b)
 		w.crashNodes(w.machines...)
 		w.forgetStarts(control.ClaimRecord{}, w.machines...)
 		older := w.stores().clone()

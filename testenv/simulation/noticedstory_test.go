@@ -1,7 +1,8 @@
 package simulation
 
 // Random variations of noticedrollback_test.go. The database and the bucket are rolled back, and every disk survives.
-// The operator starts and stops the nodes in any order and follows their advice, while a producer keeps trying.
+// The operator moves partitions, starts and stops the nodes in any order and follows their advice, while a producer
+// keeps trying.
 
 import (
 	"fmt"
@@ -47,14 +48,17 @@ func (s *noticedStory) play() {
 	s.restoreSharedStores(older)
 
 	for range s.draw.below(6) {
-		s.toggle(pick(s.draw, s.machines))
-		s.write()
 		if len(s.where(true)) == 0 && s.draw.oneIn(2) {
 			s.sleep(2 * lease)
 			if _, err := s.recoverOnce(recoverOn(pick(s.draw, s.machines), nil)); err == nil {
 				s.own.setLost(false)
 			}
 		}
+		s.toggle(pick(s.draw, s.machines))
+		if len(s.where(true)) > 0 && s.draw.oneIn(4) {
+			s.move(pick(s.draw, s.logs))
+		}
+		s.write()
 	}
 	s.followAdvice()
 	for _, p := range s.logs {
@@ -94,7 +98,7 @@ func (s *noticedStory) toggle(m *machine) {
 func (s *noticedStory) work(steps int64) {
 	for range steps {
 		p := pick(s.draw, s.logs)
-		switch s.draw.below(5) {
+		switch s.draw.below(6) {
 		case 0, 1:
 			s.toggle(append(s.where(false), pick(s.draw, s.machines))[0])
 			s.sleep(3 * lease)
@@ -104,10 +108,19 @@ func (s *noticedStory) work(steps int64) {
 		case 3: // it fails if the partition has switched already
 			_ = s.where(true)[0].broker().Switch(s.ctx, p.topic.name, broker.SwitchOptions{AllowOfflineReplicas: true})
 			s.sleep(3 * lease)
+		case 4:
+			s.move(p)
+			s.sleep(3 * lease)
 		}
 		s.write()
 		s.sleep(lease)
 	}
+}
+
+// move asks for two other replicas, which fails during a switch or a recovery.
+func (s *noticedStory) move(p *partition) {
+	target := s.shuffled(s.machines)
+	_ = s.where(true)[0].reassign(p, target[0].id, target[1].id)
 }
 
 // write offers a record of each partition to each running node.

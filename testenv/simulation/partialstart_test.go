@@ -101,10 +101,10 @@ func TestRecoverNoticesAStartThatItsDiskHasMissed(t *testing.T) {
 
 func TestPartitionOfALostNodeContinuesAfterARollback(t *testing.T) {
 	t.Run("with an empty disk", func(t *testing.T) {
-		directed(t, func(w *world, a, _, _ *machine) {
+		directed(t, func(w *world, a, b, _ *machine) {
 			p, _ := w.startOnlyThird(settings{"diskless.enable": "true"}, false)
 			w.wipeNodes(a)
-			w.startNodes(a)
+			w.startNodes(b, a)
 			w.produce(p, "next")
 			w.wantRecords(p, atOffsets(0, "old", "next"))
 		})

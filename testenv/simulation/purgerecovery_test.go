@@ -489,8 +489,8 @@ func TestRecordedPurgeKeepsACopyOfAHistoryThatHasContinued(t *testing.T) {
 	}
 }
 
-// The recovered database assigns the partition to its earlier node, so the election does not ask the one with the log.
-func TestOnlyAReplicaRepeatsAPurge(t *testing.T) {
+// The recovered database assigns the partition to its earlier node.
+func TestRecoveryRepeatsThePurgeOfAMovedLog(t *testing.T) {
 	directed(t, func(w *world, a, b, _ *machine) {
 		p := w.createOn("classic", nil, a)
 		w.produce(p, "purged")
@@ -508,8 +508,8 @@ func TestOnlyAReplicaRepeatsAPurge(t *testing.T) {
 		w.applyRecover(w.newRecoverRun(backup))
 		w.own.setLost(false)
 		w.startInTurn(1, 0, 2)
-		w.wantValues(p, "purged")
-		w.wantSetAside(b, "later value")
+		w.wantValues(p, "later value")
+		w.wantNothingSetAside()
 	})
 }
 

@@ -242,6 +242,22 @@ func LastPurge(files fsys.FS, dir string) (_ Purge, ok bool, _ error) {
 	return Purge{m.gen, m.first, max(m.first, last), info.ModTime()}, err == nil, err
 }
 
+// CreatedAt returns when a partition's directory began a history, or a later time if it has been copied. It is zero if
+// the directory has another history or none.
+func CreatedAt(files fsys.FS, dir string, gen tiers.HistoryGen) (time.Time, error) {
+	if newest, _, err := Newest(files, dir); err != nil || newest != gen {
+		return time.Time{}, err
+	}
+	info, err := files.Stat(path.Join(dir, metadataFile))
+	if isNotExist(err) {
+		return time.Time{}, nil
+	}
+	if err != nil {
+		return time.Time{}, err
+	}
+	return info.ModTime(), nil
+}
+
 // purge deletes the files of earlier histories. It lowers the checkpoints first (C4), so that after
 // a crash the log is either recovered from offset 0 or purged again.
 func (p *opening) purge() error {

@@ -76,9 +76,8 @@ func (l *Log) SetContinuationCheckpoint(v any) error { return l.writeState(conti
 func (l *Log) ContinuationCheckpoint(v any) (corrupt bool, _ error) { return l.readContinuation(v) }
 
 // ReadContinuationCheckpoint is Log.ContinuationCheckpoint for a history in a partition's directory that is not open.
-func ReadContinuationCheckpoint(files fsys.FS, dir string, gen tiers.HistoryGen, v any) error {
-	_, err := logDir{fs: files, dir: genDir(dir, gen)}.readContinuation(v)
-	return err
+func ReadContinuationCheckpoint(files fsys.FS, dir string, gen tiers.HistoryGen, v any) (corrupt bool, _ error) {
+	return logDir{fs: files, dir: genDir(dir, gen)}.readContinuation(v)
 }
 
 // WriteContinuationCheckpoint is Log.SetContinuationCheckpoint for such a history.

@@ -77,18 +77,19 @@ type continuationState struct {
 // the bucket before it serves them. If they differ, it is set aside.
 func DoubtLog(files fsys.FS, dir string, gen tiers.HistoryGen) error {
 	var c continuationState
-	if err := local.ReadContinuationCheckpoint(files, dir, gen, &c); err != nil || c.Kept {
+	if _, err := local.ReadContinuationCheckpoint(files, dir, gen, &c); err != nil || c.Kept {
 		return err
 	}
 	c.Kept = true
 	return local.WriteContinuationCheckpoint(files, dir, gen, c)
 }
 
-// IsBeyondWAL reports whether a history in a partition's directory, which must not be open, has records that the WAL
-// has lost. It is false if that is unreadable.
-func IsBeyondWAL(files fsys.FS, dir string, gen tiers.HistoryGen) bool {
+// MayBeBeyondWAL reports whether a history in a partition's directory, which must not be open, has records that the WAL
+// has lost, or its record of that is unreadable.
+func MayBeBeyondWAL(files fsys.FS, dir string, gen tiers.HistoryGen) bool {
 	var c continuationState
-	return local.ReadContinuationCheckpoint(files, dir, gen, &c) == nil && c.Ahead
+	corrupt, err := local.ReadContinuationCheckpoint(files, dir, gen, &c)
+	return c.Ahead || corrupt || err != nil
 }
 
 // continuations is what the rest of an opening needs of the record.

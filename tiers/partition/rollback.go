@@ -45,7 +45,8 @@ func (r Rollbacks) onlyRolledBack() bool { return r.Certain > 0 && r.Possible ==
 // rollback. It is false if that is unreadable.
 func HasContinued(files fsys.FS, dir string, gen tiers.HistoryGen, rollback int64) bool {
 	var c continuationState
-	return local.ReadContinuationCheckpoint(files, dir, gen, &c) == nil && c.Followed >= rollback
+	_, err := local.ReadContinuationCheckpoint(files, dir, gen, &c)
+	return err == nil && c.Followed >= rollback
 }
 
 // doubt is what a classic follower knows about records from before a rollback. Truncating them by leader epochs could

@@ -194,7 +194,11 @@ func (s *State) reassign(p control.Partition, target nodeIDs) (control.Partition
 	if p.Seal.Switching() {
 		return p, tiers.E(tiers.InvalidRequest, "", "", "the partition is switching to object-first storage: wait until the switch reaches phase 2, when all existing records are uploaded")
 	}
-	p.Placement.Target, p.Replicas = target, union(target, union(p.Placement.Original, p.InSync))
+	staying := union(p.Placement.Original, p.InSync)
+	if p.Placement.Leaderless() { // any replica may have the newest log
+		staying = p.Replicas
+	}
+	p.Placement.Target, p.Replicas = target, union(target, staying)
 	return s.finishReassignment(p), nil
 }
 

@@ -62,7 +62,11 @@ func (s *State) rejoin(p control.Partition, id tiers.NodeID, diskLost, flushed b
 		candidates = without(candidates, id)
 		next = s.giveWay(p, id)
 	}
-	next = rules.withEligible(s.restart(next, id, state), candidates)
+	next = s.restart(next, id, state)
+	if p.Placement.Rebuilt && next.Placement.DiskLost && rules.unclean { // that election would not await the others
+		next = awaitReplicas(next)
+	}
+	next = rules.withEligible(next, candidates)
 	if next.Epoch == p.Epoch && !next.SameLeadership(p) {
 		next.Epoch++
 	}

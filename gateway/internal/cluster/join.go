@@ -29,6 +29,8 @@ type Disk struct {
 	SetAside func(tiers.PartitionID) error
 	// LastPurge is local.LastPurge of a replica's directory, and may be nil.
 	LastPurge func(tiers.PartitionID) (Purge, bool, error)
+	// CreatedAt is local.CreatedAt of a replica's directory, and may be nil.
+	CreatedAt func(tiers.PartitionID, tiers.HistoryGen) (time.Time, error)
 	// SetNewerAside renames the directories that the node would delete although their leader epochs are later than the
 	// database's, less the skipped ones. It precedes the Witness that covers those gaps, and may be nil.
 	SetNewerAside func(ctx context.Context, skipped tiers.LeaderEpoch) error
@@ -249,7 +251,12 @@ func (m *Member) openSession(ctx context.Context, disk Disk) (err error) {
 	if rolledBack {
 		m.o.Log.Error("the control database is older than this node's data directory; logs that do not fit it are " +
 			"set aside, and `strandline status` shows them")
-		if err := m.recordRollback(ctx, disk, topics); err != nil {
+	}
+	if until, outdated := m.State().assignedUntil(disk, previous, rolledBack); outdated {
+		if err := m.awaitNewerLogs(ctx, disk, topics, rolledBack); err != nil {
+			return err
+		}
+		if topics, err = m.addMovedLogs(ctx, disk, topics, until); err != nil {
 			return err
 		}
 	}

@@ -12,20 +12,29 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/advice"
+	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/pause"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
+// Origin describes where the contents of a new database come from.
+type Origin struct {
+	Replaces   string         // as in Claim
+	Follows    compare.Starts // as in Claim
+	EmptyDisks bool           // as in State
+	LostMoves  LostMoves      // as in State
+}
+
 // Bind calls fill to load an empty database, and then takes the claim on the bucket for it.
-// claim has only Replaces and Follows. emptyDisks means that the nodes have no data.
-func Bind(ctx context.Context, store Store, b remote.Bucket, claim Claim, emptyDisks bool, fill func() error) error {
+func Bind(ctx context.Context, store Store, b remote.Bucket, origin Origin, fill func() error) error {
 	_, err := update(ctx, store, func(s *State) error {
 		if len(s.Nodes) > 0 || s.Claim.Generation > 0 || s.record.Rev > 0 {
 			return tiers.E(tiers.Conflict, "load control database", "", "the database already holds a cluster: use an empty database, or another schema with search_path=NAME in the URL")
 		}
-		s.Claim, s.EmptyDisks = claim, emptyDisks
+		s.Claim, s.EmptyDisks = Claim{Replaces: origin.Replaces, Follows: origin.Follows}, origin.EmptyDisks
+		s.LostMoves = origin.LostMoves
 		return nil
 	})
 	if err != nil {

@@ -146,7 +146,7 @@ func TestV3BoundDatabaseInheritsTheLevel(t *testing.T) {
 			t.Fatal(err)
 		}
 		store := model.New(model.Options{})
-		err = Bind(ctx, store, b, Claim{Replaces: m.State().Claim.Instance}, false, func() error {
+		err = Bind(ctx, store, b, Origin{Replaces: m.State().Claim.Instance}, func() error {
 			expectLevel(t, store, b, format.Newest)
 			return store.Load(ctx, st)
 		})

@@ -150,6 +150,15 @@ func (ends LogEnds) leastEpoch(p control.Partition) tiers.LeaderEpoch {
 	return least
 }
 
+// keepAnswering adds the replicas that have answered the election of a rebuilt object-first partition to the target of
+// its reassignment. That finishes without copying a log, although any of them may have the only copy of some records.
+func (ends LogEnds) keepAnswering(p control.Partition) control.Partition {
+	if p.Seal.Sealed() && len(p.Placement.Target) > 0 {
+		p.Placement.Target = union(p.Placement.Target, only(p.Replicas, ends.opened))
+	}
+	return p
+}
+
 func (ends LogEnds) opened(id tiers.NodeID) bool {
 	e, ok := ends[id]
 	return ok && e.State != LogUnopenable

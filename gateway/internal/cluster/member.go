@@ -65,7 +65,9 @@ type Member struct {
 	format  *format.Gate
 	ask     AskFunc      // see AskWith
 	resume  ContinueFunc // see ContinueWith; may be nil
-	joined  Claim        // as of the end of Join
+
+	mayLeave atomic.Pointer[LeaveFunc] // see LeaveWith
+	joined   Claim                     // as of the end of Join
 
 	state   atomic.Pointer[State]
 	view    atomic.Pointer[View]

@@ -49,7 +49,9 @@ func (m *Member) Remove(ctx context.Context, id tiers.NodeID) error {
 		}
 	}
 	_, err = m.update(ctx, func(s *State) error {
-		switch n := s.Node(id); {
+		switch n, awaited := s.Node(id), s.LostMoves.remove(id); {
+		case n == nil && awaited:
+			return nil
 		case n == nil:
 			return unknownNode(op, id)
 		case s.leased(n):
@@ -68,9 +70,34 @@ func (m *Member) Remove(ctx context.Context, id tiers.NodeID) error {
 // Rule is an operator's change of one partition.
 type Rule func(*State, control.Partition) (control.Partition, error)
 
-// Reassign begins to move a partition to other replicas. A nil target cancels the move.
-func Reassign(target []tiers.NodeID) Rule {
-	return func(s *State, p control.Partition) (control.Partition, error) { return s.reassign(p, target) }
+// Reassign returns the Rule that begins to move a partition to other replicas. A nil target cancels the move.
+func (m *Member) Reassign(ctx context.Context, id tiers.PartitionID, target []tiers.NodeID) Rule {
+	refusal := m.checkLeaving(ctx, id, target)
+	return func(s *State, p control.Partition) (control.Partition, error) {
+		if refusal != nil && !p.Placement.Rebuilt { // see keepAnswering
+			return p, refusal
+		}
+		return s.reassign(p, target)
+	}
+}
+
+// LeaveFunc returns an error while replicas must not leave an object-first partition, because the bucket may lack some
+// of their records. online means that one of those replicas is.
+type LeaveFunc func(ctx context.Context, id tiers.PartitionID, online bool) error
+
+// LeaveWith sets the function that reassignments call first. It must precede them.
+func (m *Member) LeaveWith(f LeaveFunc) { m.mayLeave.Store(&f) }
+
+func (m *Member) checkLeaving(ctx context.Context, id tiers.PartitionID, target nodeIDs) error {
+	p, mayLeave := m.rowsOf([]tiers.PartitionID{id})[id], m.mayLeave.Load()
+	if target == nil {
+		target = p.Placement.Original
+	}
+	leaving := without(p.Replicas, target...)
+	if !p.Seal.Sealed() || len(leaving) == 0 || mayLeave == nil {
+		return nil
+	}
+	return (*mayLeave)(ctx, id, slices.ContainsFunc(leaving, m.State().online))
 }
 
 // Elect makes an in-sync replica the leader.
@@ -103,6 +130,7 @@ func ElectLongest(epoch tiers.LeaderEpoch, ends LogEnds) Rule {
 			return p, nil
 		}
 		if id, ok := s.successor(ends.best(p, byLastKnownRole(p))); ok {
+			p = ends.keepAnswering(p)
 			p.Leader, p.InSync, p.Placement.Rebuilt = id, nodeIDs{id}, false
 			p.Epoch = ends.leastEpoch(p)
 		}

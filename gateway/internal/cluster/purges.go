@@ -86,7 +86,8 @@ func (m *Member) repeatPurges(ctx context.Context, disk Disk, previous Node) err
 			for i, p := range t.Partitions {
 				purge := purges[tiers.PartitionID{Topic: t.ID, Index: p.Index}]
 				if purge.Gen > p.Gen && slices.Equal(starts(s, p), purge.follows) { // no leader has come meanwhile
-					p = purge.Repeat(awaitReplicas(p)) // any of them may have the most of the new history
+					// Any replica may have the most of the new history, and the move to this one may be lost too.
+					p = purge.Repeat(awaitReplicas(withReplica(p, m.o.Node)))
 					p.Epoch = control.SkipEpoch(p.Epoch, skipped)
 					t.Partitions[i] = p
 					repeated = append(repeated, tiers.TopicPartition{Topic: t.Name, Partition: p.Index}.String())
@@ -155,8 +156,8 @@ func (s *State) startsBeforeRecovery(p control.Partition) compare.Starts {
 	return s.Claim.Follows
 }
 
-// ledUntil returns a time after which p has had no leader, or the zero time if that is unknown. Whoever led p last is
-// still its leader or in sync, and could serve for a lease after its last renewal.
+// ledUntil returns a time after which p has had no leader, or the zero time if that is unknown. The node that led p last
+// is still its leader or in sync, and could serve for a lease after its last renewal.
 func (s *State) ledUntil(p control.Partition, lease time.Duration) (until time.Time) {
 	for _, id := range union(nodeIDs{p.Leader}, p.InSync) {
 		n := s.Node(id)
@@ -210,16 +211,13 @@ func (m *Member) findLostPurges(
 	for _, t := range topics {
 		for _, p := range t.Partitions {
 			follows := starts(s, p)
-			// The election would not ask a node without a replica, and so would assign the offsets of its records again.
-			if len(follows) == 0 || t.Deleted() || !slices.Contains(p.Replicas, m.o.Node) {
+			if len(follows) == 0 || t.Deleted() {
 				continue
 			}
 			id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
 			purge, ok, err := disk.LastPurge(id)
 			if err != nil {
-				return nil, tiers.E(tiers.StorageFailed, "check for a lost purge", disk.Dir, "partition %s/%d: %w; "+
-					"repair the disk, or else move that partition's directory away, which gives up this replica's "+
-					"records and any purge that only it shows", t.Name, p.Index, err)
+				return nil, unreadableLog("check for a lost purge", disk, t, p, err)
 			}
 			if ok && purge.Gen > p.Gen && purge.isAfter(follows, disk) {
 				purges[id] = lostPurge{purge, follows}

@@ -85,12 +85,13 @@ func (m *Member) Start(ctx context.Context, moves []Move) error {
 		if move.To == nil {
 			continue
 		}
+		reassign := m.Reassign(ctx, move.Partition, move.To)
 		rules[move.Partition] = func(s *State, p control.Partition) (control.Partition, error) {
 			if !slices.Equal(planned(p), move.From) {
 				return p, tiers.E(tiers.Conflict, "", "",
 					"another request has reassigned the partition meanwhile: try again")
 			}
-			return s.reassign(p, move.To)
+			return reassign(s, p)
 		}
 	}
 	if len(rules) == 0 {
@@ -143,6 +144,10 @@ func (m *Member) tendPlacement(ctx context.Context) error {
 	newcomers := only(s.rotation(0), due)
 	if len(newcomers) > 0 && m.o.BalanceDelay > 0 {
 		moves := s.planSpread(v.latest.topics, newcomers)
+		refused := func(move Move) bool { return m.checkLeaving(ctx, move.Partition, move.To) != nil }
+		if slices.ContainsFunc(moves, refused) { // the newcomers get their share after the recovery
+			return nil
+		}
 		if err := m.Start(ctx, moves); err != nil {
 			return err
 		}

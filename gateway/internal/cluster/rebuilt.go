@@ -19,11 +19,11 @@ func (s *State) rebuilt() bool {
 }
 
 // Awaited returns the replicas of a rebuilt partition whose nodes are not online, or report a log that they cannot
-// open.
+// open, and then the PossibleHolders.
 func (s *State) Awaited(p control.Partition) []tiers.NodeID {
-	return only(p.Replicas, func(id tiers.NodeID) bool {
+	return union(only(p.Replicas, func(id tiers.NodeID) bool {
 		return !s.online(id) || s.Node(id).Health.Offline > 0 || s.Node(id).Health.Disk != ""
-	})
+	}), s.PossibleHolders())
 }
 
 // Recoverable reports whether a recovery ends the wait of a partition whose last in-sync replica has lost its disk. A

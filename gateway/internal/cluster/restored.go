@@ -22,26 +22,17 @@ func (s *State) restoredAt(disk Disk) time.Time {
 	return s.Restored
 }
 
-// recordRollback stores what this node's directory has found. The database no longer shows which replicas are in sync,
-// so each of the topics' partitions that has had no leader since then awaits all of them, as after a recovery.
-func (m *Member) recordRollback(ctx context.Context, disk Disk, topics []control.Topic) error {
+// awaitNewerLogs stores what the directory of a node has found, which is newer than the database. After a rollback, the
+// database no longer shows which replicas are in sync, so each of the topics' partitions that has had no leader since
+// then awaits all of them, as after a recovery.
+func (m *Member) awaitNewerLogs(ctx context.Context, disk Disk, topics []control.Topic, rolledBack bool) error {
 	var due []tiers.TopicID
-	unled := func(s *State, p control.Partition) bool {
-		return !p.Placement.Leaderless() && s.isUnledSince(p, s.beforeRollback(disk))
-	}
 	_, err := m.insist(ctx, func(s *State) error {
-		s.Restored, due = s.restoredAt(disk), nil
-		for _, t := range topics {
-			if !t.Deleted() && slices.ContainsFunc(t.Partitions, func(p control.Partition) bool { return unled(s, p) }) {
-				due = append(due, t.ID)
-			}
+		if rolledBack {
+			due = s.noteRollback(disk, topics)
 		}
-		if len(due) > 0 {
-			s.Claim.Follows = nil // no operator has agreed to repeat the purges of these
-			// A partition that awaits its replicas for another reason may have had a leader since.
-			if !s.AwaitedSince.IsZero() || !slices.ContainsFunc(topics, hasRebuilt) {
-				s.AwaitedSince = s.Restored
-			}
+		if len(due) > 0 || slices.ContainsFunc(topics, hasLeaderless) {
+			s.awaitHolders(disk)
 		}
 		return nil
 	})
@@ -51,27 +42,40 @@ func (m *Member) recordRollback(ctx context.Context, disk Disk, topics []control
 	_, err = m.edit(ctx, due, func(s *State, topics []control.Topic) error {
 		for _, t := range topics {
 			for i, p := range t.Partitions {
-				if unled(s, p) {
-					t.Partitions[i] = awaitAfterRollback(p)
+				if s.hasOutdatedLeader(p, disk) {
+					t.Partitions[i] = awaitReplicas(replicated(p))
 				}
 			}
 		}
 		return nil
 	})
 	if err == nil {
-		m.o.Log.Warn("partitions that have had no leader since the rollback wait for all their replicas, and then "+
-			"elect the newest log; start all nodes", "topics", len(due))
+		m.o.Log.Warn("partitions that have had no leader since the rollback wait for all nodes, and then elect the "+
+			"newest log; start all nodes", "topics", len(due))
 	}
 	return err
 }
 
-// awaitAfterRollback also ends the reassignment of an object-first partition. That would finish as soon as a new
-// replica leads, although an old one may have the only copy of some records.
-func awaitAfterRollback(p control.Partition) control.Partition {
-	if p.Seal.Sealed() {
-		p.Placement.Original, p.Placement.Target = nil, nil
+// noteRollback dates the rollback that a directory has found, and returns the topics with partitions that must wait.
+func (s *State) noteRollback(disk Disk, topics []control.Topic) (due []tiers.TopicID) {
+	s.Restored = s.restoredAt(disk)
+	for _, t := range topics {
+		if slices.ContainsFunc(t.Partitions, func(p control.Partition) bool { return s.hasOutdatedLeader(p, disk) }) {
+			due = append(due, t.ID)
+		}
 	}
-	return awaitReplicas(replicated(p))
+	if len(due) > 0 {
+		s.Claim.Follows = nil // no operator has agreed to repeat the purges of these
+		// A partition that awaits its replicas for another reason may have had a leader since.
+		if !s.AwaitedSince.IsZero() || !slices.ContainsFunc(topics, hasRebuilt) {
+			s.AwaitedSince = s.Restored
+		}
+	}
+	return due
+}
+
+func hasLeaderless(t control.Topic) bool {
+	return slices.ContainsFunc(t.Partitions, func(p control.Partition) bool { return p.Placement.Leaderless() })
 }
 
 // beforeRollback returns a time that precedes every start after the rollback which a directory has found, or the zero
@@ -83,11 +87,12 @@ func (s *State) beforeRollback(disk Disk) time.Time {
 	return slices.MinFunc([]time.Time{s.Restored, time.UnixMilli(disk.Claim.Reached.Ran)}, time.Time.Compare)
 }
 
-// isUnledSince reports whether p is known to have had no leader since a time. Whoever led it last is still its leader
-// or in sync.
-func (s *State) isUnledSince(p control.Partition, at time.Time) bool {
+// hasOutdatedLeader reports whether p names a leader, and is known to have had none since the rollback that a directory
+// has found. The node that led it last is still its leader or in sync.
+func (s *State) hasOutdatedLeader(p control.Partition, disk Disk) bool {
+	at := s.beforeRollback(disk)
 	online := func(id tiers.NodeID) bool { return s.wasOnlineSince(id, at) }
-	return !at.IsZero() && !slices.ContainsFunc(union(nodeIDs{p.Leader}, p.InSync), online)
+	return !p.Placement.Leaderless() && !at.IsZero() && !slices.ContainsFunc(union(nodeIDs{p.Leader}, p.InSync), online)
 }
 
 // wasOnlineSince reports whether a node has been online since a time, which may be zero.
@@ -115,6 +120,9 @@ func (s *State) AwaySinceRollback(id tiers.NodeID, disk *Disk) (away []tiers.Nod
 		if !s.wasOnlineSince(n.ID, at) {
 			away = append(away, n.ID)
 		}
+	}
+	if !at.IsZero() {
+		away = union(away, s.PossibleHolders())
 	}
 	return away
 }

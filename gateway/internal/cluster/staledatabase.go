@@ -8,6 +8,7 @@ package cluster
 import (
 	"context"
 
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -32,6 +33,9 @@ type Witness struct {
 	Unskipped int64 `json:"unskipped,omitempty"`
 	// Returned is the last Doubted at which another directory had run as the node meanwhile.
 	Returned int64 `json:"returned,omitempty"`
+
+	Nodes nodeIDs     `json:"nodes,omitempty"` // of the cluster, as of Recorded
+	Rev   control.Rev `json:"rev,omitempty"`   // of its topics, as of Recorded
 }
 
 // lastStamp returns the highest stamp that the record knows of a node, whose entry n may be new.
@@ -57,7 +61,8 @@ func (s *State) examine(disk Disk, previous Node) (_ Witness, rolledBack bool) {
 		w.Returned = w.Doubted
 	}
 	// A rebuild knows no node, and repeats no epoch.
-	fresh := previous.Disk == "" && (s.rebuilt() || s.EmptyDisks) || returned && s.succeeds(disk)
+	ranHere := disk.ranUnder(s.Claim) && disk.Claim.Reached.Ran > s.Claim.Since.UnixMilli()
+	fresh := previous.Disk == "" && (s.rebuilt() || s.EmptyDisks) && !ranHere || returned && s.succeeds(disk)
 	if unseen && !fresh && (w.Mixed || s.record.SkippedEpochs <= w.Skipped) {
 		w.Unskipped = w.Doubted
 	}
@@ -80,7 +85,7 @@ func (s *State) confirmedBy(n *Node) bool {
 func (w Witness) observe(s *State, id tiers.NodeID, disk string) Witness {
 	if n := s.Node(id); s.confirmedBy(n) && n.Disk == disk {
 		w.Recorded, w.Incarnation, w.Skipped = max(w.Recorded, n.Stamp), s.Verified, s.record.SkippedEpochs
-		w.Mixed = s.runsEarlierRelease()
+		w.Mixed, w.Nodes, w.Rev = s.runsEarlierRelease(), s.nodeIDs(), s.record.Rev
 	}
 	return w
 }

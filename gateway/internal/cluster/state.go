@@ -48,6 +48,7 @@ type State struct {
 	// AwaitedSince is a time after which no partition with Placement.Rebuilt has had a leader in its current history.
 	// A rollback or a take-over sets it. Unlike Claim.Follows, it gives no permission to repeat a purge.
 	AwaitedSince time.Time `json:"awaited_since,omitzero"`
+	LostMoves    LostMoves `json:"lost_moves,omitzero"`
 
 	record control.ClusterRecord
 }
@@ -139,6 +140,13 @@ func (s *State) Node(id tiers.NodeID) *Node {
 		}
 	}
 	return nil
+}
+
+func (s *State) nodeIDs() (ids nodeIDs) {
+	for _, n := range s.Nodes {
+		ids = append(ids, n.ID)
+	}
+	return ids
 }
 
 // leased reports whether n holds its lease, by the database's clock.

@@ -90,6 +90,7 @@ func (b ballot) elect(s *State, p control.Partition) (control.Partition, error) 
 			"it is stopping or has lost its lease: repeat the election once it is back or offline", best[0])
 	}
 	if p.Placement.Rebuilt {
+		p = b.ends.keepAnswering(p)
 		p.Epoch = b.ends.leastEpoch(p)
 	}
 	p.Leader, p.InSync = id, nodeIDs{id}
@@ -217,6 +218,9 @@ func (b ballot) forecast(s *State, p control.Partition) Forecast {
 		} else if n := e.Offset - e.divergesAt(b.ends[f.Leader]); n > 0 {
 			f.Discarded[id] = int64(n)
 		}
+	}
+	if p.Placement.Rebuilt {
+		f.Unknown = union(f.Unknown, s.PossibleHolders())
 	}
 	return f
 }

@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
@@ -146,11 +147,13 @@ func (s Shared) leaderSteps(state *cluster.State, t control.Topic, p control.Par
 	default:
 		nodes := human.Plural(len(awaited), "node ", "nodes ") +
 			strings.ReplaceAll(strings.Trim(fmt.Sprint(awaited), "[]"), " ", ", ")
-		return []client.Step{
-			recheck("after a recovery or a rollback, its election awaits " + nodes +
-				"; start each with its data directory, or, last, with an empty one if that is lost"),
-			elect("only if such a node cannot be replaced, give up the records that it alone may have"),
+		steps := []client.Step{recheck("after a recovery or a rollback, its election awaits " + nodes +
+			"; start each with its data directory, or, last, with an empty one if that is lost")}
+		if last := awaited[len(awaited)-1]; !slices.Contains(p.Replicas, last) {
+			steps = append(steps, lossy(runOn(fmt.Sprint("node ", last, " may have received the partition since; if it "+
+				"is gone for good, remove it"), "cluster remove", fmt.Sprint(last))))
 		}
+		return append(steps, elect("only if such a node cannot be replaced, give up the records that it alone may have"))
 	}
 }
 

@@ -38,6 +38,10 @@ func (s *Survey) Findings(c Choice) *Plan {
 	if c.Action != Refuse {
 		p.Extend(&s.declined)
 	}
+	if c.Action != Refuse && s.undecoded != nil {
+		p.Unknown = append(p.Unknown, "the object-first records that an election has found only on a node's disk, "+
+			"because the database's record of that is unreadable: "+s.undecoded.Error())
+	}
 	if c.Action != Refuse && s.mayHaveDiverged {
 		p.Notes = append(p.Notes, unknownRollbackNote)
 	}

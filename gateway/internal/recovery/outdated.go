@@ -110,7 +110,7 @@ func (s *Survey) laterRecords() []string {
 // be on any machine, and its leader continues after it only during a recovery.
 func (s *Survey) inspectElections() {
 	recorded, err := acceptedloss.Decode(lossDocument(s.state))
-	if err != nil { // the nodes report that
+	if s.undecoded = err; err != nil {
 		return
 	}
 	s.elected = map[acceptedloss.History]tiers.Offset{}

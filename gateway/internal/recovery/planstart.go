@@ -83,7 +83,7 @@ func (s *Survey) PlanStart(ctx context.Context, c Choice) (*Plan, error) {
 			p.Found[2].Detail = "it lacks " + human.Count(s.absent, "segment")
 		}
 	}
-	nodes := s.memberIDs()
+	nodes := append(s.memberIDs(), s.members.PossibleHolders()...)
 	for _, partition := range partitionsOf(s.state) {
 		if partition.Placement.Rebuilt { // a rebuilt database lists only the nodes that have started since
 			nodes = append(nodes, partition.Replicas...)

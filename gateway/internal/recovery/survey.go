@@ -12,6 +12,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/strandline-io/strandline/gateway/backup"
 	"github.com/strandline-io/strandline/gateway/control"
@@ -79,6 +80,7 @@ type Survey struct {
 	pending Pending // of a cluster, if it is marked
 
 	onlyOnDisk []string // what the logs have and the database lacks
+	undecoded  error    // why elected is unknown
 
 	bucket, backup  surveyed
 	copies          compare.Result // of the bucket with the backup
@@ -128,6 +130,20 @@ func (s *Survey) Outdated(c Choice) string {
 		return s.fault
 	}
 	return ""
+}
+
+// LostMoves dates the replica assignments that a rebuild restores.
+func (s *Survey) LostMoves(c Choice) cluster.LostMoves {
+	switch age, src := s.Source(c).Age, s.sourceOf(c); {
+	case s.members.Claim.Ran > 0 && (c.KeepDatabase || age == compare.Same):
+		return cluster.LostMoves{After: time.UnixMilli(s.members.Claim.Ran).UTC()}
+	case c.KeepDatabase:
+		return cluster.LostMoves{}
+	case src.Backup != nil:
+		return cluster.LostMoves{After: src.Backup.At}
+	default:
+		return cluster.LostMoves{Rev: src.outline.Rev}
+	}
 }
 
 // Inspect surveys a site. The caller must close the Survey before it changes anything.

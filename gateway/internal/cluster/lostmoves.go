@@ -1,0 +1,135 @@
+package cluster
+
+// A database from the past lacks the reassignments that followed its state, so any node can have the newest log of a
+// partition. A node that starts with such a log adds itself to the replicas, and no partition that awaits its replicas
+// is elected before every node has had that chance (N14).
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// LostMoves describes the reassignments that the database may lack. Release 0.6.0 drops it.
+type LostMoves struct {
+	// After is the time of the assignments with which a recovery has filled the database, or zero if it is unknown.
+	After time.Time `json:"after,omitzero"`
+	// Rev takes the place of After for a bucket alone. It is the last revision there.
+	Rev control.Rev `json:"rev,omitempty"`
+	// Nodes may have received replicas since. The database need not know them.
+	Nodes nodeIDs `json:"nodes,omitempty"`
+	// Removed were among Nodes until the operator removed them. State.Removed cannot show that, because a node that it
+	// lists may have joined again since the state of the database.
+	Removed nodeIDs `json:"removed,omitempty"`
+}
+
+// PossibleHolders returns the nodes that may have a replica of which the database does not know.
+func (s *State) PossibleHolders() []tiers.NodeID {
+	return only(s.LostMoves.Nodes, func(id tiers.NodeID) bool {
+		return s.Node(id) == nil || s.Node(id).Disk == "" || !s.wasOnlineSince(id, s.Restored)
+	})
+}
+
+// awaitHolders adds the nodes that the database or a newer directory knows to LostMoves.
+func (s *State) awaitHolders(disk Disk) {
+	ids := union(s.nodeIDs(), without(disk.Witness.Nodes, s.LostMoves.Removed...))
+	s.LostMoves.Nodes = slices.Sorted(slices.Values(union(s.LostMoves.Nodes, ids)))
+}
+
+// remove ends the wait for a node, and reports whether it was among Nodes.
+func (l *LostMoves) remove(id tiers.NodeID) bool {
+	if !in(l.Nodes)(id) {
+		return false
+	}
+	l.Nodes, l.Removed = without(l.Nodes, id), union(l.Removed, nodeIDs{id})
+	return true
+}
+
+// MayElectRebuilt reports whether a row has every replica that a starting node has added or can still add.
+func (m *Member) MayElectRebuilt(id tiers.PartitionID, p control.Partition) bool {
+	s, v := m.State(), m.View()
+	if len(s.LostMoves.Nodes) == 0 {
+		return true
+	}
+	return len(s.PossibleHolders()) == 0 && v.latest.rev >= s.record.Rev && !v.Ended(id, p.Epoch)
+}
+
+// assignedUntil returns the time up to which the database knows the assignments of a starting node, if its directory
+// has run for longer. previous is the node's entry from before this start.
+func (s *State) assignedUntil(disk Disk, previous Node, rolledBack bool) (_ time.Time, outdated bool) {
+	switch lost := s.LostMoves; {
+	case rolledBack && previous.Disk == "":
+		return time.Time{}, true
+	case rolledBack:
+		return previous.IdleSince, true
+	case previous.Disk != "" || s.lastStamp(previous) > 0 || disk.Claim == nil:
+		return time.Time{}, false
+	case lost.After.IsZero(): // a node that has seen a later revision has deleted the logs that had moved away by then
+		return time.Time{}, lost.Rev > 0 && disk.Witness.Rev > lost.Rev && disk.Claim.Saw(s.Claim.Follows)
+	default: // a start that was interrupted has replaced the directory's claim
+		return lost.After, disk.Claim.Reached.Ran > lost.After.UnixMilli() || disk.ranUnder(s.Claim)
+	}
+}
+
+// addMovedLogs makes the node a replica of the leaderless partitions whose logs it has created after a time, and
+// returns the topics. An older log is left from a move away from the node, and may have records that were removed since.
+func (m *Member) addMovedLogs(
+	ctx context.Context, disk Disk, topics []control.Topic, after time.Time,
+) ([]control.Topic, error) {
+	if disk.CreatedAt == nil {
+		return topics, nil
+	}
+	moved := map[tiers.PartitionID]bool{}
+	for _, t := range topics {
+		for _, p := range t.Partitions {
+			if in(replicated(p).Replicas)(m.o.Node) {
+				continue
+			}
+			id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
+			at, err := disk.CreatedAt(id, p.Gen)
+			if err != nil {
+				return nil, unreadableLog("check for a lost reassignment", disk, t, p, err)
+			}
+			moved[id] = at.After(after)
+		}
+	}
+	var added []string
+	_, err := m.edit(ctx, nil, func(_ *State, all []control.Topic) error {
+		topics, added = all, nil
+		for _, t := range all {
+			for i, p := range t.Partitions {
+				if moved[tiers.PartitionID{Topic: t.ID, Index: p.Index}] && p.Placement.Leaderless() {
+					t.Partitions[i] = withReplica(p, m.o.Node)
+					t.Partitions[i].Epoch++ // which voids the answers to an election
+					added = append(added, tiers.TopicPartition{Topic: t.Name, Partition: p.Index}.String())
+				}
+			}
+		}
+		return nil
+	})
+	if err == nil && len(added) > 0 {
+		m.o.Log.Warn("added this node to the replicas of partitions that had moved here after the state of the control "+
+			"database; repeat their reassignments once `strandline status --check` passes", "partitions", added)
+	}
+	return topics, err
+}
+
+// withReplica adds a replica that is out of sync, and that stays if a reassignment is canceled.
+func withReplica(p control.Partition, id tiers.NodeID) control.Partition {
+	if p = replicated(p); in(p.Replicas)(id) {
+		return p
+	}
+	if p.Replicas = union(p.Replicas, nodeIDs{id}); len(p.Placement.Target) > 0 {
+		p.Placement.Original = union(p.Placement.Original, nodeIDs{id})
+	}
+	return p
+}
+
+func unreadableLog(op string, disk Disk, t control.Topic, p control.Partition, err error) error {
+	return tiers.E(tiers.StorageFailed, op, disk.Dir, "partition %s/%d: %w; repair the disk, or else move that "+
+		"partition's directory away, which gives up this replica's records and any purge that only it shows",
+		t.Name, p.Index, err)
+}
