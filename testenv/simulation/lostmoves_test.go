@@ -172,9 +172,10 @@ func TestUnknownNodeNoticesTheRollbackOfARebuiltDatabase(t *testing.T) {
 func TestRemovingANodeEndsTheWaitForIt(t *testing.T) {
 	directed(t, func(w *world, a, b, c *machine) {
 		p := w.joinAfterCopy(settings{}, a, c)
-		w.startInTurn(0, 1)
-		w.must(containing(checked(b.conditions())(w), "awaits node 3", "strandline cluster remove 3"))
-		w.must(b.admin().RemoveNode(w.ctx, c.id))
+		w.startInTurn(0)
+		w.must(containing(checked(a.conditions())(w), "awaits nodes 2, 3", "strandline cluster remove 3"))
+		w.must(a.admin().RemoveNode(w.ctx, c.id))
+		w.startNodes(b) // its disk remembers that node too
 		w.produce(p, "next")
 		w.wantValues(p, "old", "next")
 	})
@@ -219,7 +220,8 @@ func TestMovesDuringTheWaitKeepTheNewestLog(t *testing.T) {
 				w.restoreSharedStores(older)
 				w.startInTurn(2)
 				w.must(c.reassign(p, c.id))
-				if w.startInTurn(1); unclean {
+				w.startInTurn(1)
+				if unclean {
 					_ = c.electIn("t") // it fails if the leader then awaits the recovery
 				}
 				w.wantRecovered(p, b, append([]string{"old", "new"}, w.startBesideProducer(p, a)...)...)
@@ -261,7 +263,8 @@ func TestMoveKeepsACopyOfALogThatIsBeyondTheWAL(t *testing.T) {
 			p, _ := w.missNewest(settings{"diskless.enable": "true"}, b, a, b)
 			w.startInTurn(0, 1, 2)
 			w.stopNodes(a)
-			if checkpoint := a.glob("*-0/*/continuation-checkpoint")[0]; corrupt {
+			if corrupt {
+				checkpoint := a.glob("*-0/*/continuation-checkpoint")[0]
 				w.must(fsys.WriteFileAtomic(a.currentDisk(), checkpoint, []byte("corrupt"), 0o600))
 			}
 			b.allowEveryMove()

@@ -6,7 +6,9 @@ package simulation
 
 import (
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -42,10 +44,11 @@ func (s *noticedStory) play() {
 	s.work(s.draw.below(4))
 	s.startNodes(s.where(false)...)
 	s.sleep(3 * lease)
-	older := s.stores().clone()
+	older, copied := s.stores().clone(), maps.Clone(s.acknowledged)
 	s.sleep(15 * time.Second) // for every disk to notice the rollback
 	s.work(2 + s.draw.below(8))
 	s.restoreSharedStores(older)
+	incomplete := s.forgetLost(copied)
 
 	for range s.draw.below(6) {
 		if len(s.where(true)) == 0 && s.draw.oneIn(2) {
@@ -62,11 +65,29 @@ func (s *noticedStory) play() {
 	}
 	s.followAdvice()
 	for _, p := range s.logs {
-		served := s.consume(p, int(s.awaitLeader(p).View().LogEnd))
+		if incomplete[p] {
+			s.retry("accepting the loss", func() error { return s.machines[0].admin().Reopen(s.ctx, p.topic.name, 0, true) })
+		}
+		served := s.consume(p, 0)
 		for _, record := range s.acknowledged[p] {
 			s.require(slices.Contains(served, record), "%s has lost %q: %q", p, record, served)
 		}
 	}
+}
+
+// forgetLost drops the records that followed the copy and are on no disk, and returns their partitions. A new replica
+// begins after the uploaded records, and the old one is deleted.
+func (s *noticedStory) forgetLost(copied map[*partition][]string) map[*partition]bool {
+	incomplete := map[*partition]bool{}
+	for p, records := range s.acknowledged {
+		s.acknowledged[p] = slices.DeleteFunc(slices.Clone(records), func(record string) bool {
+			_, value, _ := strings.Cut(record, ": ")
+			return !slices.Contains(copied[p], record) &&
+				!slices.ContainsFunc(s.machines, func(m *machine) bool { return m.stores(value) })
+		})
+		incomplete[p] = len(s.acknowledged[p]) < len(records)
+	}
+	return incomplete
 }
 
 func (s *noticedStory) shuffled(machines []*machine) (out []*machine) {
@@ -128,7 +149,7 @@ func (s *noticedStory) write() {
 	for _, p := range s.logs {
 		for _, m := range s.where(true) {
 			s.written++
-			value := fmt.Sprint("value ", s.written)
+			value := fmt.Sprintf("value %04d", s.written)
 			if offset, err := s.produceOn(m, p, acksAll, value); err == nil {
 				s.acknowledged[p] = append(s.acknowledged[p], atOffsets(offset, value)...)
 			}

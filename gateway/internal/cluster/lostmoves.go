@@ -75,7 +75,8 @@ func (s *State) assignedUntil(disk Disk, previous Node, rolledBack bool) (_ time
 }
 
 // addMovedLogs makes the node a replica of the leaderless partitions whose logs it has created after a time, and
-// returns the topics. An older log is left from a move away from the node, and may have records that were removed since.
+// returns the topics. An older log is left from a move away from the node, and may have records that were since
+// removed.
 func (m *Member) addMovedLogs(
 	ctx context.Context, disk Disk, topics []control.Topic, after time.Time,
 ) ([]control.Topic, error) {
@@ -119,10 +120,12 @@ func (m *Member) addMovedLogs(
 
 // withReplica adds a replica that is out of sync, and that stays if a reassignment is canceled.
 func withReplica(p control.Partition, id tiers.NodeID) control.Partition {
-	if p = replicated(p); in(p.Replicas)(id) {
+	p = replicated(p)
+	if in(p.Replicas)(id) {
 		return p
 	}
-	if p.Replicas = union(p.Replicas, nodeIDs{id}); len(p.Placement.Target) > 0 {
+	p.Replicas = union(p.Replicas, nodeIDs{id})
+	if len(p.Placement.Target) > 0 {
 		p.Placement.Original = union(p.Placement.Original, nodeIDs{id})
 	}
 	return p

@@ -156,8 +156,8 @@ func (s *State) startsBeforeRecovery(p control.Partition) compare.Starts {
 	return s.Claim.Follows
 }
 
-// ledUntil returns a time after which p has had no leader, or the zero time if that is unknown. The node that led p last
-// is still its leader or in sync, and could serve for a lease after its last renewal.
+// ledUntil returns a time after which p has had no leader, or the zero time if that is unknown. The node that led p
+// last is still its leader or in sync, and could serve for a lease after its last renewal.
 func (s *State) ledUntil(p control.Partition, lease time.Duration) (until time.Time) {
 	for _, id := range union(nodeIDs{p.Leader}, p.InSync) {
 		n := s.Node(id)

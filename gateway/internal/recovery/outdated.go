@@ -110,7 +110,8 @@ func (s *Survey) laterRecords() []string {
 // be on any machine, and its leader continues after it only during a recovery.
 func (s *Survey) inspectElections() {
 	recorded, err := acceptedloss.Decode(lossDocument(s.state))
-	if s.undecoded = err; err != nil {
+	if err != nil {
+		s.undecoded = err
 		return
 	}
 	s.elected = map[acceptedloss.History]tiers.Offset{}
