@@ -105,7 +105,11 @@ func (b *Broker) Health() Health {
 	h.ClaimAt, h.Unclaimed, h.Bucket, h.Publishing = bucket.ClaimAt, bucket.Unclaimed, bucket.Bucket, bucket.Unreadable
 	h.Disk, h.DiskDown = b.o.Disk.Room(), b.o.Disk.Failed()
 	h.DiskGone, h.Full, h.Control = errors.Is(h.DiskDown, local.ErrGone), h.Disk.Full, b.o.Store.Err()
-	h.Aside = b.AsideLogs()
+	for _, l := range b.AsideLogs() {
+		t, _ := b.Catalog().TopicByID(l.Partition.Topic)
+		l.Topic = t.Name
+		h.Aside = append(h.Aside, l)
+	}
 	h.RevertedPurges = b.revertedPurges(h.Aside)
 	h.Swept, h.Sweeping = b.gc.Swept(), b.gc.Failing()
 	if e := b.updates.publishing.Load(); e != nil {

@@ -131,10 +131,7 @@ func (h *host) removeReplica(s *slot) {
 	id, dir := s.identity.ID, PartitionDir(h.o.DataDir, s.identity.ID)
 	for {
 		err := h.guard.MayDelete(s.life) // a rebuild must not expect the log here
-		// An object-first replica is in sync without a copy of the WAL, whose lost records may not be uploaded yet.
-		// After a rollback, its log can also have records that the WAL no longer knows.
-		if err == nil && s.identity.Seal.Sealed() &&
-			(h.o.recovering() || partition.MayBeBeyondWAL(h.o.FS, dir, s.identity.Gen)) {
+		if err == nil && h.mayBeLastCopy(s.identity, dir) {
 			err = h.setAsideWith(id, func(aside string) error { return h.o.FS.Rename(dir, aside) })
 			if errors.Is(err, fs.ErrNotExist) {
 				err = nil
@@ -153,6 +150,15 @@ func (h *host) removeReplica(s *slot) {
 		}
 		h.o.Log.Warn("failed to delete the local replica of a reassigned partition; retrying", "partition", s.identity.Name.String(), "err", err)
 	}
+}
+
+// mayBeLastCopy reports whether a replica that has moved away may have records whose upload or commit is lost. A new
+// replica is in sync without those.
+func (h *host) mayBeLastCopy(id partition.Identity, dir string) bool {
+	if id.Seal.Sealed() && (h.o.recovering() || partition.MayBeBeyondWAL(h.o.FS, dir, id.Gen)) {
+		return true
+	}
+	return h.o.Cluster != nil && h.o.Cluster.State().MayLackUploads(id.Leader)
 }
 
 func errDiskLost(name string) error {

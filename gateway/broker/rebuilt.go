@@ -52,6 +52,11 @@ func (b *Broker) electRebuilt(ctx context.Context) {
 
 // checkLeaving is a cluster.LeaveFunc. A recovery can wait for a node that is lost, so that one may leave.
 func (b *Broker) checkLeaving(ctx context.Context, id tiers.PartitionID, online bool) error {
+	if b.host.losses != nil {
+		if _, err := b.host.losses.read(ctx); err != nil { // which the client can retry
+			return err
+		}
+	}
 	if b.host.checkContinuedByID(ctx, id) == nil && (!online || !b.o.recovering()) {
 		return nil
 	}

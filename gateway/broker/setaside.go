@@ -62,13 +62,14 @@ func setAside(
 // AsideLog is the directory of a log that was set aside.
 type AsideLog struct {
 	Partition tiers.PartitionID
+	Topic     string // its name, if Health has found it in the catalog
 	Dir       string
 	History   tiers.HistoryGen // 0 if it is unknown
 }
 
 func (h *host) describeAside(id tiers.PartitionID, dir string) AsideLog {
 	history, _, _ := local.Newest(h.o.FS, dir) // an unreadable log is listed all the same
-	return AsideLog{id, dir, history}
+	return AsideLog{Partition: id, Dir: dir, History: history}
 }
 
 // revertedPurges returns the partitions whose purge only a log that was set aside shows.

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	admin "github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
@@ -94,24 +95,55 @@ func TestRecoveryKeepsALogWhoseMoveIsLost(t *testing.T) {
 			return backup
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			cluster.playEachStorage(t, func(w *world, configs settings) {
-				w.start()
-				a, b, c := w.machines[0], w.machines[1], w.machines[2]
-				p := w.createOld(configs, a)
-				backup, older := w.firstRound(a), w.stores().clone()
-				w.createOn("later", nil, a) // which shows the rollback to the command
-				w.moveAndWrite(p, a, c)
-				w.equal(w.applyRecover(recoverOn(a, lose(w, older, backup))).Action, "rebuild")
-				w.own.setLost(false)
-				w.equal(w.startBesideProducer(p, a, b), []string(nil))
-				w.must(containing(checked(a.conditions())(w), "awaits node 3"))
-				w.startNodes(c)
-				w.produce(p, "next")
-				w.wantValues(p, "old", "new", "next")
+		for _, emptied := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, ",emptied=", emptied), func(t *testing.T) {
+				cluster.playEachStorage(t, func(w *world, configs settings) {
+					w.start()
+					a, b, c := w.machines[0], w.machines[1], w.machines[2]
+					p := w.createOld(configs, a)
+					backup, older := w.firstRound(a), w.stores().clone()
+					w.createOn("later", nil, a, c) // which shows the rollback to the command
+					w.moveAndWrite(p, a, c)
+					run := recoverOn(a, lose(w, older, backup))
+					if emptied {
+						w.wipeNodes(a, b)
+						run.on = c
+					}
+					plan := w.applyRecover(run)
+					w.equal(plan.Action, "rebuild")
+					w.must(containing(plan.Next, "start nodes 1, 2, 3"))
+					w.own.setLost(false)
+					w.equal(w.startBesideProducer(p, a, b), []string(nil))
+					w.must(containing(checked(a.conditions())(w), "awaits node 3"))
+					w.startNodes(c)
+					w.produce(p, "next")
+					w.wantValues(p, "old", "new", "next")
+				})
 			})
-		})
+		}
 	}
+}
+
+// The second recovery finds a live bucket, and a disk that has already run on it.
+func TestSecondRecoveryStillAwaitsAMovedLog(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p := w.createOld(settings{}, a)
+		w.createOn("other", nil, c)
+		backup, older := w.firstRound(a), w.stores().clone()
+		w.moveAndWrite(p, a, c)
+		w.restoreSharedStores(older)
+		w.bucket = memory.New()
+		for _, from := range []*memory.Bucket{backup, nil} {
+			w.dropDatabase()
+			w.applyRecover(recoverOn(a, from))
+			w.own.setLost(false)
+			w.equal(w.startBesideProducer(p, a, b), []string(nil))
+			w.rejected(a.admin().RemoveNode(w.ctx, c.id), "start it first, with an empty directory")
+			w.stopNodes(a, b)
+		}
+		w.startNodes(a, b, c)
+		w.wantValues(p, "old", "new")
+	})
 }
 
 // The node has missed the move away from it, which the restored state knows.
@@ -156,6 +188,16 @@ func TestRollbackAwaitsANodeThatOnlyTheDisksKnow(t *testing.T) {
 		w.equal(a.broker().Cluster().ForecastUnclean(w.ctx, p.id())[p.id()].Unknown, []tiers.NodeID{3})
 		w.equal(a.broker().Cluster().State().AwaySinceRollback(a.nodeID(), nil), []tiers.NodeID{3})
 		w.wantRecovered(p, c, append([]string{"old", "new"}, w.startBesideProducer(p, c)...)...)
+	})
+}
+
+func TestRollbackAwaitsANodeThatHasJoinedAgain(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		w.createOn("earlier", nil, a)
+		w.restoreSharedStores(w.stores().clone())
+		w.startInTurn(0, 1, 2)
+		p := w.joinAfterCopy(settings{}, a, c)
+		w.equal(w.startBesideProducer(p, a, b), []string(nil))
 	})
 }
 
@@ -230,12 +272,47 @@ func TestMovesDuringTheWaitKeepTheNewestLog(t *testing.T) {
 	}
 }
 
+// The new replica began after an upload that the rollback has undone.
+func TestMoveKeepsTheOnlyCopyOfALostUpload(t *testing.T) {
+	for _, elected := range []bool{false, true} {
+		directed(t, func(w *world, a, b, c *machine) {
+			p := w.createOld(settings{}, a)
+			older := w.stores().clone()
+			w.produce(p, "middle")
+			w.uploadAll(p, 2)
+			w.must(a.reassign(p, a.id, c.id))
+			w.awaitInSync(p, a, c)
+			w.stopNodes(a)
+			w.produce(p, "new")
+			w.restoreSharedStores(older)
+			w.startInTurn(0, 2)
+			if elected {
+				w.startInTurn(1)
+			}
+			w.must(c.reassign(p, c.id))
+			if elected {
+				w.await("the condition", func() bool { return a.shows("logs-set-aside") })
+				w.must(containing(checked(a.conditions())(w), "(t/0)"))
+				w.wantSetAside(a, "middle")
+				return
+			}
+			w.startNodes(b)
+			w.sleep(time.Minute)
+			w.require(c.shows("records-unreadable"), "the status hides the gap")
+			checked(w.awaitLeader(p).Verify(w.ctx, 0, true))(w)
+			w.wantValues(p, "old", "middle", "new")
+		})
+	}
+}
+
 func TestNoReplicaLeavesBeforeTheBucketHasItsRecords(t *testing.T) {
 	directed(t, func(w *world, a, b, c *machine) {
 		p, _ := w.missNewest(settings{"diskless.enable": "true"}, b, a, b)
 		w.startInTurn(0, 1, 2)
 		w.stopNodes(a)
 		w.rejected(b.reassign(p, c.id), "INVALID_REQUEST")
+		_, err := b.admin().Rebalance(w.ctx, admin.Rebalance{Evacuate: &a.id, DryRun: true})
+		w.rejected(err, "a replica may have records that the bucket lacks")
 		w.must(b.reassign(p, a.id, b.id, c.id))
 		w.stopNodes(b, c)
 		w.applyRecover(recoverOn(a, nil))

@@ -74,7 +74,8 @@ func TestStatusNamesTheNodesThatARollbackAwaits(t *testing.T) {
 		a, b := w.machines[0], w.machines[1]
 		p, _ := w.missNewest(configs, b, a, b)
 		w.startInTurn(1)
-		w.must(containing(checked(b.conditions())(w), "awaits nodes 1, 3; start each with its data directory"))
+		w.must(containing(checked(b.conditions())(w), "awaits nodes 1, 3; start each with its data directory",
+			"start a node with its ID and an empty directory"))
 		w.must(b.electIn("t"))
 		w.produce(p, "next")
 		w.wantRecords(p, atOffsets(0, "old", "next"))

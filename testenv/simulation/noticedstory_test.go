@@ -5,8 +5,8 @@ package simulation
 // keeps trying.
 
 import (
+	"bytes"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -44,11 +44,11 @@ func (s *noticedStory) play() {
 	s.work(s.draw.below(4))
 	s.startNodes(s.where(false)...)
 	s.sleep(3 * lease)
-	older, copied := s.stores().clone(), maps.Clone(s.acknowledged)
+	older := s.stores().clone()
 	s.sleep(15 * time.Second) // for every disk to notice the rollback
 	s.work(2 + s.draw.below(8))
 	s.restoreSharedStores(older)
-	incomplete := s.forgetLost(copied)
+	incomplete := s.forgetLost()
 
 	for range s.draw.below(6) {
 		if len(s.where(true)) == 0 && s.draw.oneIn(2) {
@@ -65,6 +65,9 @@ func (s *noticedStory) play() {
 	}
 	s.followAdvice()
 	for _, p := range s.logs {
+		if s.leaderOf(p).shows("records-unreadable") {
+			checked(s.awaitLeader(p).Verify(s.ctx, 0, true))(s.world)
+		}
 		if incomplete[p] {
 			s.retry("accepting the loss", func() error { return s.machines[0].admin().Reopen(s.ctx, p.topic.name, 0, true) })
 		}
@@ -75,14 +78,18 @@ func (s *noticedStory) play() {
 	}
 }
 
-// forgetLost drops the records that followed the copy and are on no disk, and returns their partitions. A new replica
+// forgetLost drops the records that are in no store, and returns their partitions. A new replica
 // begins after the uploaded records, and the old one is deleted.
-func (s *noticedStory) forgetLost(copied map[*partition][]string) map[*partition]bool {
+func (s *noticedStory) forgetLost() map[*partition]bool {
 	incomplete := map[*partition]bool{}
 	for p, records := range s.acknowledged {
 		s.acknowledged[p] = slices.DeleteFunc(slices.Clone(records), func(record string) bool {
 			_, value, _ := strings.Cut(record, ": ")
-			return !slices.Contains(copied[p], record) &&
+			has := func(key string) bool {
+				content, _ := s.bucket.Bytes(key)
+				return bytes.Contains(content, []byte(value))
+			}
+			return !slices.ContainsFunc(s.bucket.Keys(""), has) &&
 				!slices.ContainsFunc(s.machines, func(m *machine) bool { return m.stores(value) })
 		})
 		incomplete[p] = len(s.acknowledged[p]) < len(records)

@@ -150,10 +150,11 @@ func (ends LogEnds) leastEpoch(p control.Partition) tiers.LeaderEpoch {
 	return least
 }
 
-// keepAnswering adds the replicas that have answered the election of a rebuilt object-first partition to the target of
-// its reassignment. That finishes without copying a log, although any of them may have the only copy of some records.
-func (ends LogEnds) keepAnswering(p control.Partition) control.Partition {
-	if p.Seal.Sealed() && len(p.Placement.Target) > 0 {
+// keepAnswering adds the replicas that have answered the election of a rebuilt partition to the target of its
+// reassignment, if one of them may have the only copy of some records. A new object-first replica copies no log, and a
+// classic one has copied no records whose upload is lost.
+func (s *State) keepAnswering(p control.Partition, ends LogEnds) control.Partition {
+	if len(p.Placement.Target) > 0 && (p.Seal.Sealed() || len(s.LostMoves.Nodes) > 0) {
 		p.Placement.Target = union(p.Placement.Target, only(p.Replicas, ends.opened))
 	}
 	return p

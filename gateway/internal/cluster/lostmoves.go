@@ -33,6 +33,12 @@ func (s *State) PossibleHolders() []tiers.NodeID {
 	})
 }
 
+// MayLackUploads reports whether a leader may lack records whose uploads a rollback has undone.
+func (s *State) MayLackUploads(leader tiers.NodeID) bool {
+	n := s.Node(leader)
+	return len(s.LostMoves.Nodes) > 0 && n != nil && n.Health.Unreadable > 0
+}
+
 // awaitHolders adds the nodes that the database or a newer directory knows to LostMoves.
 func (s *State) awaitHolders(disk Disk) {
 	ids := union(s.nodeIDs(), without(disk.Witness.Nodes, s.LostMoves.Removed...))
@@ -65,13 +71,20 @@ func (s *State) assignedUntil(disk Disk, previous Node, rolledBack bool) (_ time
 		return time.Time{}, true
 	case rolledBack:
 		return previous.IdleSince, true
-	case previous.Disk != "" || s.lastStamp(previous) > 0 || disk.Claim == nil:
+	case previous.Disk != "" || s.lastStamp(previous) > 0:
 		return time.Time{}, false
-	case lost.After.IsZero(): // a node that has seen a later revision has deleted the logs that had moved away by then
-		return time.Time{}, lost.Rev > 0 && disk.Witness.Rev > lost.Rev && disk.Claim.Saw(s.Claim.Follows)
 	default: // a start that was interrupted has replaced the directory's claim
-		return lost.After, disk.Claim.Reached.Ran > lost.After.UnixMilli() || disk.ranUnder(s.Claim)
+		return lost.After, lost.Precede(disk) || !lost.After.IsZero() && disk.ranUnder(s.Claim)
 	}
+}
+
+// Precede reports whether a directory has run after the assignments that a recovery has restored. It has then deleted
+// the logs that had moved away by that time.
+func (l *LostMoves) Precede(disk Disk) bool {
+	if l.After.IsZero() {
+		return l.Rev > 0 && disk.Witness.Rev > l.Rev
+	}
+	return disk.Claim != nil && disk.Claim.Reached.Ran > l.After.UnixMilli()
 }
 
 // addMovedLogs makes the node a replica of the leaderless partitions whose logs it has created after a time, and
@@ -113,7 +126,7 @@ func (m *Member) addMovedLogs(
 	})
 	if err == nil && len(added) > 0 {
 		m.o.Log.Warn("added this node to the replicas of partitions that had moved here after the state of the control "+
-			"database; repeat their reassignments once `strandline status --check` passes", "partitions", added)
+			"database; they keep their old replicas too, until you reassign them", "partitions", added)
 	}
 	return topics, err
 }

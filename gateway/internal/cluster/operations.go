@@ -15,6 +15,12 @@ func unknownNode(op string, id tiers.NodeID) error {
 	return tiers.E(tiers.InvalidRequest, op, "", "the cluster has no node %d: see `strandline cluster status`", id)
 }
 
+// unstartedNode is unknownNode for one that has replicas, as after a rebuild.
+func unstartedNode(op string, id tiers.NodeID) error {
+	return tiers.E(tiers.InvalidRequest, op, "", "node %d has replicas, but has not started on this control database: "+
+		"start it first, with an empty directory if its own is gone", id)
+}
+
 // Drain moves leaderships and coordinator slots away from a node, or allows them again. The node
 // keeps its replicas, and goes on leading the partitions that have no other in-sync replica.
 func (m *Member) Drain(ctx context.Context, id tiers.NodeID, drained bool) error {
@@ -43,6 +49,9 @@ func (m *Member) Remove(ctx context.Context, id tiers.NodeID) error {
 			what := "topic " + t.Name
 			if t.Deleted() {
 				what = "deleted topic " + t.Deletion().Name + ", whose records are not in the trash yet"
+			}
+			if m.State().Node(id) == nil {
+				return unstartedNode(op, id)
 			}
 			return tiers.E(tiers.Conflict, op, "",
 				"node %d has replicas of %s: move them with `strandline cluster remove %[1]d --reassign`", id, what)
@@ -81,20 +90,20 @@ func (m *Member) Reassign(ctx context.Context, id tiers.PartitionID, target []ti
 	}
 }
 
-// LeaveFunc returns an error while replicas must not leave an object-first partition, because the bucket may lack some
-// of their records. online means that one of those replicas is.
+// LeaveFunc returns an error while replicas must not leave a partition, because the bucket may lack some of their
+// records. online means that one of those replicas is on a node that is online.
 type LeaveFunc func(ctx context.Context, id tiers.PartitionID, online bool) error
 
 // LeaveWith sets the function that reassignments call first. It must precede them.
 func (m *Member) LeaveWith(f LeaveFunc) { m.mayLeave.Store(&f) }
 
 func (m *Member) checkLeaving(ctx context.Context, id tiers.PartitionID, target nodeIDs) error {
-	p, mayLeave := m.rowsOf([]tiers.PartitionID{id})[id], m.mayLeave.Load()
+	p, mayLeave := m.rowOf(id), m.mayLeave.Load()
 	if target == nil {
 		target = p.Placement.Original
 	}
 	leaving := without(p.Replicas, target...)
-	if !p.Seal.Sealed() || len(leaving) == 0 || mayLeave == nil {
+	if len(leaving) == 0 || mayLeave == nil {
 		return nil
 	}
 	return (*mayLeave)(ctx, id, slices.ContainsFunc(leaving, m.State().online))
@@ -130,7 +139,7 @@ func ElectLongest(epoch tiers.LeaderEpoch, ends LogEnds) Rule {
 			return p, nil
 		}
 		if id, ok := s.successor(ends.best(p, byLastKnownRole(p))); ok {
-			p = ends.keepAnswering(p)
+			p = s.keepAnswering(p, ends)
 			p.Leader, p.InSync, p.Placement.Rebuilt = id, nodeIDs{id}, false
 			p.Epoch = ends.leastEpoch(p)
 		}

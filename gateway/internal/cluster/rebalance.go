@@ -25,8 +25,30 @@ const throttleGrace = time.Minute
 // DefaultFactor returns the configured replication factor of new topics, or -1 if there is none.
 func (m *Member) DefaultFactor() int16 { return cmp.Or(m.o.ReplicationFactor, -1) }
 
-// Plan returns the moves that lead to a goal.
+// Plan returns the moves that lead to a goal. It fails if one of them must not begin yet.
 func (m *Member) Plan(ctx context.Context, goal Goal) ([]Move, error) {
+	moves, err := m.plan(ctx, goal)
+	if err == nil {
+		err = m.checkMoves(ctx, moves)
+	}
+	return moves, err
+}
+
+func (m *Member) checkMoves(ctx context.Context, moves []Move) error {
+	for _, move := range moves {
+		id := move.Partition
+		if move.To == nil || slices.Equal(move.From, move.To) || m.rowOf(id).Placement.Rebuilt {
+			continue
+		}
+		if err := m.checkLeaving(ctx, id, move.To); err != nil {
+			return tiers.E(tiers.Other, opRebalance, tiers.TopicPartition{Topic: move.Topic, Partition: id.Index}.String(),
+				"%w", err)
+		}
+	}
+	return nil
+}
+
+func (m *Member) plan(ctx context.Context, goal Goal) ([]Move, error) {
 	s, err := m.Read(ctx)
 	if err != nil {
 		return nil, err
@@ -38,6 +60,8 @@ func (m *Member) Plan(ctx context.Context, goal Goal) ([]Move, error) {
 	case goal.Factor < 0 || goal.Factor > len(s.Nodes):
 		return nil, tiers.E(tiers.InvalidReplicationFactor, opRebalance, "",
 			"replication factor %d is not possible in a %d-node cluster", goal.Factor, len(s.Nodes))
+	case goal.Evacuate != nil && s.Node(*goal.Evacuate) == nil && s.Summarize(topics).Replicas[*goal.Evacuate] > 0:
+		return nil, unstartedNode(opRebalance, *goal.Evacuate)
 	case goal.Evacuate != nil && s.Node(*goal.Evacuate) == nil:
 		return nil, unknownNode(opRebalance, *goal.Evacuate)
 	case goal.Evacuate != nil:
@@ -144,9 +168,8 @@ func (m *Member) tendPlacement(ctx context.Context) error {
 	newcomers := only(s.rotation(0), due)
 	if len(newcomers) > 0 && m.o.BalanceDelay > 0 {
 		moves := s.planSpread(v.latest.topics, newcomers)
-		refused := func(move Move) bool { return m.checkLeaving(ctx, move.Partition, move.To) != nil }
-		if slices.ContainsFunc(moves, refused) { // the newcomers get their share after the recovery
-			return nil
+		if m.checkMoves(ctx, moves) != nil { // they get their share after the recovery
+			moves, newcomers = nil, nil
 		}
 		if err := m.Start(ctx, moves); err != nil {
 			return err

@@ -58,7 +58,9 @@ func (m *Member) awaitNewerLogs(ctx context.Context, disk Disk, topics []control
 
 // noteRollback dates the rollback that a directory has found, and returns the topics with partitions that must wait.
 func (s *State) noteRollback(disk Disk, topics []control.Topic) (due []tiers.TopicID) {
-	s.Restored = s.restoredAt(disk)
+	if at := s.restoredAt(disk); at.After(s.Restored) { // a removed node may have joined again before this rollback
+		s.Restored, s.LostMoves.Removed = at, nil
+	}
 	for _, t := range topics {
 		if slices.ContainsFunc(t.Partitions, func(p control.Partition) bool { return s.hasOutdatedLeader(p, disk) }) {
 			due = append(due, t.ID)

@@ -85,7 +85,11 @@ func (s *State) confirmedBy(n *Node) bool {
 func (w Witness) observe(s *State, id tiers.NodeID, disk string) Witness {
 	if n := s.Node(id); s.confirmedBy(n) && n.Disk == disk {
 		w.Recorded, w.Incarnation, w.Skipped = max(w.Recorded, n.Stamp), s.Verified, s.record.SkippedEpochs
-		w.Mixed, w.Nodes, w.Rev = s.runsEarlierRelease(), s.nodeIDs(), s.record.Rev
+		awaited := s.PossibleHolders()
+		w.Mixed, w.Nodes = s.runsEarlierRelease(), union(s.nodeIDs(), awaited)
+		if len(awaited) == 0 || s.record.Rev > w.Rev { // until they start, another recovery needs the same evidence
+			w.Rev = s.record.Rev
+		}
 	}
 	return w
 }

@@ -90,7 +90,7 @@ func (b ballot) elect(s *State, p control.Partition) (control.Partition, error) 
 			"it is stopping or has lost its lease: repeat the election once it is back or offline", best[0])
 	}
 	if p.Placement.Rebuilt {
-		p = b.ends.keepAnswering(p)
+		p = s.keepAnswering(p, b.ends)
 		p.Epoch = b.ends.leastEpoch(p)
 	}
 	p.Leader, p.InSync = id, nodeIDs{id}
@@ -107,6 +107,11 @@ func (m *Member) rowsOf(ids []tiers.PartitionID) map[tiers.PartitionID]control.P
 		}
 	}
 	return rows
+}
+
+// rowOf is rowsOf for one partition. It returns a zero row if that does not exist.
+func (m *Member) rowOf(id tiers.PartitionID) control.Partition {
+	return m.rowsOf([]tiers.PartitionID{id})[id]
 }
 
 // poll asks the running replicas of the partitions that allow an unclean election, and returns a ballot

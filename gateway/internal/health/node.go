@@ -114,6 +114,9 @@ func (n Node) judgeDisk(l *list) {
 	if len(h.Aside) > 0 {
 		cause := fmt.Sprintf("a rollback, a recovery or an accepted loss has set aside %s, which may have records that "+
 			"nothing else has, including %s", human.Count(len(h.Aside), "log"), h.Aside[0].Dir)
+		if first := h.Aside[0]; first.Topic != "" {
+			cause += fmt.Sprintf(" (%s/%d)", first.Topic, first.Partition.Index)
+		}
 		if purged := h.RevertedPurges; len(purged) > 0 {
 			cause += fmt.Sprintf("; the purge of %s is undone, including %s, so the purged records are served again",
 				human.Count(len(purged), "partition"), purged[0])

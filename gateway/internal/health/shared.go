@@ -149,8 +149,8 @@ func (s Shared) leaderSteps(state *cluster.State, t control.Topic, p control.Par
 			strings.ReplaceAll(strings.Trim(fmt.Sprint(awaited), "[]"), " ", ", ")
 		steps := []client.Step{recheck("after a recovery or a rollback, its election awaits " + nodes +
 			"; start each with its data directory, or, last, with an empty one if that is lost")}
-		if last := awaited[len(awaited)-1]; !slices.Contains(p.Replicas, last) {
-			steps = append(steps, lossy(runOn(fmt.Sprint("node ", last, " may have received the partition since; if it "+
+		if last := awaited[len(awaited)-1]; state.Summarize(s.Topics).Replicas[last] == 0 {
+			steps = append(steps, lossy(runOn(fmt.Sprint("node ", last, " has no replica that the database knows; if it "+
 				"is gone for good, remove it"), "cluster remove", fmt.Sprint(last))))
 		}
 		return append(steps, elect("only if such a node cannot be replaced, give up the records that it alone may have"))
@@ -170,14 +170,17 @@ func endSwitch(t control.Topic, p control.Partition) client.Step {
 // judgeNodes reports what the nodes have published with their leases. That is available even from a node that
 // does not answer, or that runs an older release.
 func judgeNodes(l *list, state *cluster.State) {
-	details := run("see the details", "status")
+	details, awaited := run("see the details", "status"), state.PossibleHolders()
 	for i := range state.Nodes {
 		n := &state.Nodes[i]
 		l.node = new(int32(n.ID))
 		subject := fmt.Sprint("node ", n.ID, " ")
 		if n.Status != cluster.Online {
-			l.add(NodeOffline, subject+"is "+string(n.Status), recheck("start it"),
-				run("or, if it is gone for good, move its replicas", fmt.Sprint("cluster remove ", n.ID, " --reassign")))
+			gone := run("or, if it is gone for good, move its replicas", fmt.Sprint("cluster remove ", n.ID, " --reassign"))
+			if slices.Contains(awaited, n.ID) { // no partition can move before its election
+				gone = recheck("if it is gone for good, start a node with its ID and an empty directory, after the others")
+			}
+			l.add(NodeOffline, subject+"is "+string(n.Status), recheck("start it"), gone)
 			continue
 		}
 		for _, f := range state.Faults(n) {

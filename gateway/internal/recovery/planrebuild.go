@@ -45,14 +45,11 @@ func (s *Survey) PlanRebuild(c Choice, rep *rebuild.Report) (*Plan, error) {
 	s.addLaterLogs(p, c, rep)
 	s.addUnusable(p, rep)
 	p.addReport(rep)
-	var nodes []tiers.NodeID
-	for _, partition := range partitionsOf(src.outline) {
-		nodes = append(append(nodes, partition.Replicas...), partition.Leader)
-	}
+	nodes := replicaNodes(src)
 	if rep.Kept != nil {
 		nodes = rep.Kept.AwaitedNodes
 	}
-	s.addSteps(p, c, slices.Clone(nodes))
+	s.addSteps(p, c, slices.Concat(nodes, s.LostMoves(c).Nodes))
 	return p, nil
 }
 

@@ -39,7 +39,7 @@ func (s *Survey) addSteps(p *Plan, c Choice, nodes []tiers.NodeID) {
 	if s.Shared {
 		slices.Sort(nodes)
 		nodes = slices.DeleteFunc(slices.Compact(nodes), func(id tiers.NodeID) bool { return id < 0 })
-		start = "start " + nodeList(nodes) + "; a node whose data directory is lost needs an empty one"
+		start = "start " + nodeList(nodes) + "; a node whose data directory is lost needs an empty one, and starts last"
 	}
 	add := func(wanted bool, step string) {
 		if wanted {

@@ -12,7 +12,6 @@ import (
 	"math"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/strandline-io/strandline/gateway/backup"
 	"github.com/strandline-io/strandline/gateway/control"
@@ -130,20 +129,6 @@ func (s *Survey) Outdated(c Choice) string {
 		return s.fault
 	}
 	return ""
-}
-
-// LostMoves dates the replica assignments that a rebuild restores.
-func (s *Survey) LostMoves(c Choice) cluster.LostMoves {
-	switch age, src := s.Source(c).Age, s.sourceOf(c); {
-	case s.members.Claim.Ran > 0 && (c.KeepDatabase || age == compare.Same):
-		return cluster.LostMoves{After: time.UnixMilli(s.members.Claim.Ran).UTC()}
-	case c.KeepDatabase:
-		return cluster.LostMoves{}
-	case src.Backup != nil:
-		return cluster.LostMoves{After: src.Backup.At}
-	default:
-		return cluster.LostMoves{Rev: src.outline.Rev}
-	}
 }
 
 // Inspect surveys a site. The caller must close the Survey before it changes anything.

@@ -1,0 +1,53 @@
+package recovery
+
+// A rebuild can restore older replica assignments than the disks have. Package cluster explains what the nodes then do.
+
+import (
+	"slices"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/gateway/internal/compare"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// LostMoves dates the assignments that a rebuild restores. If they are known to be outdated, it also lists the nodes,
+// because the first ones to start may have empty disks, which cannot show that.
+func (s *Survey) LostMoves(c Choice) (lost cluster.LostMoves) {
+	src, outdated := s.sourceOf(c), s.Outdated(c) != ""
+	switch {
+	case !s.Shared:
+		return lost
+	case s.members.Claim.Ran > 0 && (c.KeepDatabase || s.Source(c).Age == compare.Same):
+		lost.After = time.UnixMilli(s.members.Claim.Ran).UTC()
+	case c.KeepDatabase:
+	case src.Backup != nil:
+		lost.After, outdated = src.Backup.At, true
+	default:
+		lost.Rev = src.outline.Rev
+	}
+	if outdated || s.site.Disk != nil && lost.Precede(*s.site.Disk) {
+		lost.Nodes = s.knownNodes(c)
+	}
+	return lost
+}
+
+// knownNodes returns the nodes that the restored assignments, the database or the data directory name.
+func (s *Survey) knownNodes(c Choice) []tiers.NodeID {
+	nodes := s.memberIDs()
+	if !c.KeepDatabase {
+		nodes = append(nodes, replicaNodes(s.sourceOf(c))...)
+	}
+	if s.site.Disk != nil {
+		nodes = append(nodes, s.site.Disk.Witness.Nodes...)
+	}
+	slices.Sort(nodes)
+	return slices.DeleteFunc(slices.Compact(nodes), func(id tiers.NodeID) bool { return id < 0 })
+}
+
+func replicaNodes(src surveyed) (nodes []tiers.NodeID) {
+	for _, p := range partitionsOf(src.outline) {
+		nodes = append(append(nodes, p.Replicas...), p.Leader)
+	}
+	return nodes
+}
