@@ -131,7 +131,9 @@ func (h *host) removeReplica(s *slot) {
 	id, dir := s.identity.ID, PartitionDir(h.o.DataDir, s.identity.ID)
 	for {
 		err := h.guard.MayDelete(s.life) // a rebuild must not expect the log here
+		message := "deleted the local replica of a partition that was reassigned to other nodes"
 		if err == nil && h.mayBeLastCopy(s.identity, dir) {
+			message = "set aside the local replica of a partition that was reassigned before a recovery had ended"
 			err = h.setAsideWith(id, func(aside string) error { return h.o.FS.Rename(dir, aside) })
 			if errors.Is(err, fs.ErrNotExist) {
 				err = nil
@@ -142,7 +144,7 @@ func (h *host) removeReplica(s *slot) {
 		}
 		if err == nil {
 			s.onDisk.Store(false)
-			h.o.Log.Info("deleted the local replica of a partition that was reassigned to other nodes", "partition", s.identity.Name.String())
+			h.o.Log.Info(message, "partition", s.identity.Name.String())
 			return
 		}
 		if !s.rest(lastReopen) {
