@@ -1,76 +1,217 @@
 package simulation
 
-// An upload can store both of its objects, and lose its node before the control database has recorded that.
+// An upload can store its records, and lose its node before the control database has recorded that.
 
 import (
+	"fmt"
 	"testing"
+	"time"
 
 	"github.com/strandline-io/strandline/gateway/broker"
-	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// crashAfterUpload crashes all nodes once the upload that begin causes has stored its objects.
-func (w *world) crashAfterUpload(begin func()) {
-	w.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: ".meta", Sticky: true, Hold: w.ctx.Done(), Late: true})
+// holdUpload stops the upload that begin causes once it has stored the object with a suffix.
+func (w *world) holdUpload(suffix string, release <-chan struct{}, begin func()) {
+	before := len(w.bucket.Calls(memory.OpPut, suffix))
+	w.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: suffix, Sticky: true, Hold: release, Late: true})
 	begin()
-	w.await("the objects", func() bool { return len(w.bucket.Calls(memory.OpPut, ".meta")) > 0 })
+	w.await("the object", func() bool { return len(w.bucket.Calls(memory.OpPut, suffix)) > before })
 	w.sleep(lease)
+}
+
+// crashDuringUpload crashes all nodes once the first has stored the object of a partition with a suffix.
+func (w *world) crashDuringUpload(p *partition, suffix string) {
+	w.holdUpload(suffix, w.ctx.Done(), func() { w.must(w.machines[0].configure(p, settings{"segment.ms": "1000"})) })
 	w.crashNodes(w.machines...)
 	w.bucket.Clear()
 }
 
-// hasUnfinishedUpload reports whether a cluster's database has the row of one.
-func (w *world) hasUnfinishedUpload(p *partition) bool {
-	for _, row := range checked(w.database.Load().Segments(w.ctx, p.id(), p.row().Gen))(w) {
-		if row.State == tiers.CopyStarted {
-			return true
-		}
-	}
-	return false
-}
-
-func TestRecoveryKeepsAnInterruptedUpload(t *testing.T) {
-	for name, switches := range map[string]bool{"classic": false, "switching": true} {
-		t.Run(name, func(t *testing.T) {
-			directed(t, func(w *world, a, b, c *machine) {
-				p := w.createOn("t", nil, a)
-				w.produce(p, "stored")
-				w.crashAfterUpload(func() {
-					if switches {
-						w.must(a.broker().Switch(w.ctx, "t", broker.SwitchOptions{}))
-					} else {
-						w.must(a.configure(p, settings{"segment.ms": "1000"}))
-					}
-				})
-				w.require(w.hasUnfinishedUpload(p), "the upload has finished")
-				if !switches { // the disk would repeat it
-					w.equal(w.applyRecover(recoverOn(a, nil)).Summary, "")
-				}
-				w.wipeNodes(a)
-				w.startInTurn(0, 1, 2)
-				advice := map[bool]string{false: "stop all nodes and recover", true: "which keeps that segment"}
-				w.must(containing(checked(a.conditions())(w), advice[switches]))
-				w.stopNodes(a, b, c)
-				w.recoverAndStartAll(b)
-				w.produce(p, "next")
-				w.wantValues(p, "stored", "next")
+// eachInterruption plays a script for an upload that has stored only its records, and for one with both objects.
+func (d *deployment) eachInterruption(t *testing.T, script func(w *world, suffix string)) {
+	for _, suffix := range []string{".log", ".meta"} {
+		t.Run(suffix, func(t *testing.T) {
+			d.play(t, func(w *world) {
+				w.start()
+				script(w, suffix)
 			})
 		})
 	}
 }
 
-func TestRecoveryOfASingleNodeKeepsAnInterruptedUpload(t *testing.T) {
-	singleNode.play(t, func(w *world) {
-		w.start()
+// wantContinued checks that a partition serves some values after its leftovers are gone, and takes another.
+func (w *world) wantContinued(p *partition, values ...string) {
+	w.produce(p, "next")
+	w.sleep(2 * time.Minute)
+	w.wantValues(p, append(values, "next")...)
+	checked(w.awaitLeader(p).Verify(w.ctx, 0, true))(w)
+	w.equal(len(w.awaitLeader(p).Damage()), 0)
+}
+
+func TestEveryRemedyKeepsAnInterruptedUpload(t *testing.T) {
+	for name, remedy := range map[string]func(w *world, m *machine){
+		"election": func(w *world, m *machine) { w.must(m.electIn("t")) },
+		"reopen":   func(w *world, m *machine) { w.must(m.admin().Reopen(w.ctx, "t", 0, true)) },
+		"recover": func(w *world, m *machine) {
+			w.stopNodes(w.machines...)
+			w.recoverAndStartAll(m)
+		},
+		"recover without the database": func(w *world, m *machine) {
+			w.stopNodes(w.machines...)
+			w.dropDatabase()
+			w.recoverAndStartAll(m)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cluster.eachInterruption(t, func(w *world, suffix string) {
+				a, b := w.machines[0], w.machines[1]
+				p := w.createOld(settings{}, a, b)
+				w.produce(p, "stored")
+				w.crashDuringUpload(p, suffix)
+				w.wipeNodes(a, b)
+				w.startInTurn(0, 1, 2)
+				remedy(w, b)
+				w.wantContinued(p, "old", "stored")
+			})
+		})
+	}
+}
+
+func TestAutomaticElectionOfAShorterLogKeepsAnInterruptedUpload(t *testing.T) {
+	cluster.eachInterruption(t, func(w *world, suffix string) {
+		a, b, c := w.machines[0], w.machines[1], w.machines[2]
+		p := w.createOld(settings{"unclean.leader.election.enable": "true"}, a, b)
+		w.stopNodes(b)
+		w.produce(p, "stored")
+		w.holdUpload(suffix, w.ctx.Done(), func() { w.must(a.configure(p, settings{"segment.ms": "1000"})) })
+		w.crashNodes(a, c)
+		w.bucket.Clear()
+		w.startNodes(b, c)
+		w.wantContinued(p, "old", "stored")
+		w.startNodes(a)
+		w.awaitInSync(p, a, b)
+	})
+}
+
+func TestSwitchKeepsAnInterruptedUpload(t *testing.T) {
+	cluster.eachInterruption(t, func(w *world, suffix string) {
+		a := w.machines[0]
+		p := w.createOld(settings{}, a)
+		w.produce(p, "stored")
+		w.holdUpload(suffix, w.ctx.Done(), func() { w.must(a.broker().Switch(w.ctx, "t", broker.SwitchOptions{})) })
+		w.crashNodes(w.machines...)
+		w.bucket.Clear()
+		w.wipeNodes(a)
+		w.startNodes(w.machines...)
+		w.wantContinued(p, "old", "stored")
+	})
+}
+
+func TestSingleNodeKeepsAnInterruptedUpload(t *testing.T) {
+	for name, lose := range map[string]func(w *world, m *machine){
+		"directory": func(w *world, m *machine) { w.must(m.currentDisk().RemoveAll(m.glob("*-0")[0])) },
+		"segments": func(w *world, m *machine) {
+			for _, name := range m.glob("*-0/h1/*.log")[1:] {
+				w.must(m.currentDisk().Remove(name))
+			}
+		},
+	} {
+		for _, recovers := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, ",recovers=", recovers), func(t *testing.T) {
+				singleNode.eachInterruption(t, func(w *world, suffix string) {
+					m := w.machines[0]
+					p := w.createOn("t", nil, m)
+					w.produce(p, "old")
+					w.uploadAll(p, 1)
+					w.produce(p, "stored")
+					w.crashDuringUpload(p, suffix)
+					lose(w, m)
+					if recovers {
+						w.equal(len(w.applyRecover(recoverOn(m, nil)).Lost), 0)
+						w.own.setLost(false)
+					}
+					w.startNodes(m)
+					w.wantContinued(p, "old", "stored")
+				})
+			})
+		}
+	}
+}
+
+func TestInterruptedUploadOutlastsTheWAL(t *testing.T) {
+	cluster.eachInterruption(t, func(w *world, suffix string) {
+		a := w.machines[0]
+		p := w.createOn("t", settings{"diskless.enable": "true"}, a)
+		w.produce(p, "stored")
+		w.crashDuringUpload(p, suffix)
+		w.wipeNodes(a)
+		w.must(w.bucket.Delete(w.ctx, w.bucket.Keys("wal/data/")...))
+		w.startNodes(w.machines...)
+		w.wantContinued(p, "stored")
+	})
+}
+
+func TestInterruptedUploadKeepsItsAbortedTransactions(t *testing.T) {
+	cluster.eachInterruption(t, func(w *world, suffix string) {
+		a := w.machines[0]
+		p := w.createOld(settings{}, a)
+		producer := w.patientProducer()
+		producer.begin(false, p)
+		w.must(producer.end(false))
+		w.produce(p, "stored")
+		want := w.committedKeys("t")
+		w.crashDuringUpload(p, suffix)
+		w.wipeNodes(a)
+		w.startInTurn(0, 1, 2)
+		w.must(a.electIn("t"))
+		w.awaitEqual("the committed records", func() any { return w.committedKeys("t") }, want)
+	})
+}
+
+// An outage is no evidence that the upload has stored nothing.
+func TestLeaderWaitsForTheBucketBeforeItGivesUpAnUpload(t *testing.T) {
+	singleNode.eachInterruption(t, func(w *world, suffix string) {
 		m := w.machines[0]
 		p := w.createOn("t", nil, m)
 		w.produce(p, "stored")
-		w.crashAfterUpload(func() { w.must(m.configure(p, settings{"segment.ms": "1000"})) })
-		w.equal(w.applyRecover(recoverOn(m, nil)).Action, "start")
+		w.crashDuringUpload(p, suffix)
 		w.must(m.currentDisk().RemoveAll(m.glob("*-0")[0]))
-		w.recoverAndStartAll(m)
-		w.produce(p, "next")
-		w.wantValues(p, "stored", "next")
+		w.bucket.Add(memory.Fault{Key: suffix, Sticky: true, Err: remote.ErrUnavailable})
+		w.startNodes(m)
+		w.equal(w.offer(p), []string(nil))
+		w.bucket.Clear()
+		w.wantContinued(p, "stored")
+	})
+}
+
+// The leader has evicted the segment since the copy of the database, in which the upload is unfinished.
+func TestRollbackKeepsAnUploadThatWasUnfinished(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p := w.createOn("t", nil, a)
+		w.produce(p, "stored")
+		release := make(chan struct{})
+		w.holdUpload(".meta", release, func() { w.must(a.configure(p, settings{"segment.ms": "1000"})) })
+		older := w.stores().clone()
+		close(release)
+		w.must(a.configure(p, settings{"local.retention.ms": "1"}))
+		w.await("the eviction", func() bool { return !a.stores("stored") })
+		w.restoreSharedStores(older)
+		w.startInTurn(0, 1, 2)
+		w.wantContinued(p, "stored")
+	})
+}
+
+// The leader's own log is complete, so it needs nothing from the bucket to open.
+func TestLeaderRepeatsAnInterruptedUploadFromItsDisk(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p := w.createOn("t", nil, a)
+		w.produce(p, "stored")
+		w.crashDuringUpload(p, ".meta")
+		w.bucket.Add(memory.Fault{Key: remote.TopicsPrefix, Sticky: true, Err: remote.ErrUnavailable})
+		w.startNodes(a, b, c)
+		w.produce(p, "during")
+		w.bucket.Clear()
+		w.wantContinued(p, "stored", "during")
 	})
 }

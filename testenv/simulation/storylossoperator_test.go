@@ -302,9 +302,6 @@ func (s *lossStory) followStatus(selected func(admin.Condition) bool) {
 			if step.AcceptsLoss && !s.harmed {
 				s.obey(breachf("needless loss", "no record was destroyed, but the status has %+v", c))
 			}
-			if i == 0 && strings.Contains(c.Cause, "which keeps that segment") { // the step's text has that command
-				step.Command = "strandline recover"
-			}
 			s.note("the operator runs %s, because %s", step.Command, c.Cause)
 			if err := s.runCommand(step.Command); err != nil {
 				s.note("the command failed: %v", err)
@@ -318,8 +315,7 @@ func (s *lossStory) runCommand(command string) (errs error) {
 	words := strings.Fields(command)[1:]
 	is := func(name ...string) bool { return len(words) >= len(name) && slices.Equal(words[:len(name)], name) }
 	if is("recover") && !slices.Contains(words, "--backup") {
-		interrupted := func(p *lossPartition) bool { return !s.single() && s.hasUnfinishedUpload(p.partition) }
-		if s.serial%2 == 0 || slices.ContainsFunc(s.logs, interrupted) { // the others take the election that follows
+		if s.serial%2 == 0 { // the others take the election that follows
 			for _, p := range s.logs {
 				p.recovered = p.recovered || s.lostLastDisk(p)
 			}

@@ -131,7 +131,7 @@ func (s *state) uploadSalvage(o opening, records []byte) error {
 	if err != nil {
 		return err
 	}
-	producers, err := s.producersBefore(o, first.BaseOffset)
+	producers, err := s.producersBefore(o, s.authority().Whole(), first.BaseOffset)
 	if err != nil {
 		return err
 	}
@@ -151,10 +151,10 @@ func (s *state) uploadSalvage(o opening, records []byte) error {
 	return s.uploadWhileOpening(o, like, f)
 }
 
-// producersBefore returns the producer state of the remote segment that ends at an offset. It is empty without one.
-func (s *state) producersBefore(o opening, at tiers.Offset) (*local.Producers, error) {
+// producersBefore returns the producer state of the log's remote segment that ends at an offset, or an empty one.
+func (s *state) producersBefore(o opening, log remoteindex.Truth, at tiers.Offset) (*local.Producers, error) {
 	var snapshot []byte
-	if p, where := s.index().Find(at-1, s.authority().Whole()); where == remoteindex.Covered && p.Segment.End == at {
+	if p, where := s.index().Find(at-1, log); where == remoteindex.Covered && p.Segment.End == at {
 		meta, err := s.tailMeta(o, p.Segment, "cannot determine the open transactions")
 		if err == nil {
 			snapshot = meta.Producers

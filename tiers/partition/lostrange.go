@@ -182,7 +182,7 @@ func (s *state) uploadLoss(o opening, r local.Range) error {
 		if err := s.uploadFromReplicas(o, local.Range{From: r.From, To: gap.From}); err != nil {
 			return err
 		}
-		before, err := s.producersBefore(o, gap.From)
+		before, err := s.producersBefore(o, s.authority().Whole(), gap.From)
 		if err != nil {
 			return err
 		}

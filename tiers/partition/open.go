@@ -118,6 +118,9 @@ func (s *state) lostUnless(remedy string, end, acked tiers.Offset) error {
 // or an earlier one. They are lost unless the bucket has them.
 func (s *state) short(o *opening, end, durable tiers.Offset) error {
 	o.deps.Acknowledged = max(o.deps.Acknowledged, durable)
+	if err := s.finishUploadsAfter(*o, plan.LocalLog{End: end, Epoch: tiers.NoEpoch}); err != nil {
+		return err
+	}
 	bucket := s.uploads(*o)
 	tail, _ := bucket.Tail()
 	if bucket.err != nil {
@@ -257,6 +260,9 @@ func (s *state) logRecovery(r local.Recovery) {
 // startFromRemote returns the initial state of an empty local log. It starts at the end of the
 // remote segments, so that their offsets are not reused.
 func (s *state) startFromRemote(o opening, start local.Start) (local.Start, error) {
+	if err := s.finishUploadsAfter(o, plan.LocalLog{Epoch: tiers.NoEpoch}); err != nil {
+		return start, err
+	}
 	bucket := s.uploads(o)
 	tail, ok := bucket.Tail()
 	if bucket.err != nil {
@@ -376,6 +382,9 @@ func (s *state) lead(o opening, uncompared bool) error {
 	if err := s.checkRows(); err != nil {
 		return err
 	}
+	if err := s.finishUploadsWithin(o, true); err != nil {
+		return err
+	}
 	if err := s.raiseStart(); err != nil {
 		return err
 	}
@@ -407,10 +416,15 @@ func (s *state) lead(o opening, uncompared bool) error {
 // catchUp resets a local log that lost its tail to the remote end offset, so that acknowledged
 // offsets are not reused.
 func (s *state) catchUp(o opening) error {
-	bucket, end := s.uploads(o), s.local.LogEnd()
-	standing, tail := bucket.Compare(plan.LocalLog{
+	end := s.local.LogEnd()
+	own := plan.LocalLog{
 		Start: s.local.LogStart(), End: end, Lineage: s.local.Lineage(), Epoch: o.epoch, Alone: s.id.alone(),
-	})
+	}
+	if err := s.finishUploadsAfter(o, own); err != nil {
+		return err
+	}
+	bucket := s.uploads(o)
+	standing, tail := bucket.Compare(own)
 	if bucket.err != nil || standing == plan.Current {
 		return bucket.err
 	}

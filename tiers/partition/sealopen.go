@@ -10,7 +10,6 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/replication"
 	"github.com/strandline-io/strandline/tiers/local"
-	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/wal"
 )
 
@@ -35,30 +34,10 @@ func (s *state) openSealed(o opening) error {
 		return nil
 	}
 	s.wal.log.Detach()
-	switch missing, ok := errors.AsType[*seal.MissingError](err); {
-	case ok && s.hasUnfinishedUpload(o, missing.Ranges):
-		err = fmt.Errorf("offsets %v are not on this disk, and their upload was interrupted after it had stored a "+
-			"segment: stop all nodes and run `strandline recover`, which keeps that segment", missing.Ranges)
-	case ok:
+	if _, missing := errors.AsType[*seal.MissingError](err); missing {
 		err = fmt.Errorf("%w or on this disk: restore the disk or the objects, or skip only these offsets with `strandline topic reopen TOPIC --accept-loss`", err)
 	}
 	return tiers.E(cmp.Or(tiers.KindOf(err), tiers.StorageFailed), "open", s.place, "%w", err)
-}
-
-// hasUnfinishedUpload reports whether the bucket has a segment in one of some ranges whose row was never finished.
-func (s *state) hasUnfinishedUpload(o opening, ranges []seal.Range) bool {
-	for row := range s.index().All() {
-		overlaps := func(r seal.Range) bool { return r.From < row.End && row.Base < r.End }
-		if row.State != tiers.CopyStarted || row.Generation > 0 || !slices.ContainsFunc(ranges, overlaps) {
-			continue
-		}
-		var err error
-		o.outside(func() { _, err = o.deps.Cache.Bucket().Stat(o.ctx, remote.MetaKey(row)) }) // it is written last
-		if !errors.Is(err, remote.ErrNotFound) {
-			return true
-		}
-	}
-	return false
 }
 
 func (s *state) resumeSealed(o opening) (err error) {
@@ -166,6 +145,9 @@ func (s *state) isOnlyCopy(o opening) (_ bool, err error) {
 
 func (s *state) leadSealed(o opening, keep bool) error {
 	if err := s.checkRows(); err != nil {
+		return err
+	}
+	if err := s.finishUploadsWithin(o, keep); err != nil {
 		return err
 	}
 	known, replaces, err := s.passLostCommits(o, keep)

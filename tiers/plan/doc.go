@@ -71,6 +71,8 @@
 //     reported (lasting.go).
 //   - R20: Object-first records on a disk that may be from before a rollback are not served until
 //     they have been compared with the surviving copies (latelog.go).
+//   - R21: A leader that opens finishes an interrupted upload if it has stored records of the log that
+//     neither the leader's disk nor a finished segment has (interrupted.go).
 //
 // Retention stops at records that are only on disk, because any remote segments after them are
 // newer. It first checks only the oldest segment and the total size, so checking an idle partition

@@ -23,6 +23,7 @@ import (
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/plan"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/wal"
 )
@@ -155,7 +156,11 @@ func (s *Survey) storedExtents(ctx context.Context, c Choice, commits *wal.Recov
 			switch e := extents[row.Partition]; {
 			case err != nil:
 				return err
-			case e == nil || row.Gen != e.gen || row.State != tiers.CopyFinished:
+			case e == nil || row.Gen != e.gen:
+			case plan.IsInterrupted(row) && inSource[row.ID]: // the leader finishes it, unless its disk has the records
+				e.served = extend(e.served, seal.Range{From: row.Base, End: row.End})
+				e.known.End = max(e.known.End, row.End)
+			case row.State != tiers.CopyFinished:
 			case inSource[row.ID]:
 				e.served = extend(e.served, seal.Range{From: row.Base, End: row.End})
 			default:

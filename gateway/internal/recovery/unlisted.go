@@ -57,7 +57,7 @@ func (s *Survey) findUnlisted(ctx context.Context, b *surveyed, current bool) (s
 	if err != nil {
 		return "", err
 	}
-	bare, interrupted, stranded := map[tiers.SegmentID]string{}, s.interruptedUploads(), 0
+	bare := map[tiers.SegmentID]string{}
 	err = b.eachSegment(ctx, func(name remote.SegmentName, key string) {
 		if !name.Meta { // the records sort before their metadata object
 			bare[name.ID] = key
@@ -65,8 +65,6 @@ func (s *Survey) findUnlisted(ctx context.Context, b *surveyed, current bool) (s
 		}
 		_, listed := needed[name.ID] // also while its upload or its deletion is under way
 		switch l := lacking[name.Partition]; {
-		case interrupted[name.ID] && bare[name.ID] != "":
-			stranded++
 		case listed || bare[name.ID] == "" || l == nil || l.gen != name.Gen:
 		case name.Base < l.start:
 			l.first = key
@@ -81,8 +79,8 @@ func (s *Survey) findUnlisted(ctx context.Context, b *surveyed, current bool) (s
 	switch n, err := s.countUnlisted(ctx, b, lacking); {
 	case err != nil:
 		return "", err
-	case n+stranded > 0:
-		return "it lacks " + human.Count(n+stranded, "segment") + " of the bucket", nil
+	case n > 0:
+		return "it lacks " + human.Count(n, "segment") + " of the bucket", nil
 	}
 	for id, key := range bare {
 		if needed[id] && current && !s.marked { // a take-over has yet to replace such objects
@@ -90,25 +88,6 @@ func (s *Survey) findUnlisted(ctx context.Context, b *surveyed, current bool) (s
 		}
 	}
 	return "", nil
-}
-
-// interruptedUploads selects the unfinished uploads that no disk may be able to repeat. The next leader would delete
-// their objects, even if they are complete.
-func (s *Survey) interruptedUploads() map[tiers.SegmentID]bool {
-	found, lostDisks := map[tiers.SegmentID]bool{}, s.Shared && s.lostDisks() != ""
-	for id, p := range partitionsOf(s.state) {
-		row := s.unfinished[id]
-		if row.Generation > 0 || row.End <= max(s.uploaded[id], p.LogStart) || p.Seal.Sealed() && !p.Seal.Switching() {
-			continue
-		}
-		if s.Shared { // the row of a sealed partition shows no lost disk
-			found[row.ID] = p.Seal.Sealed() || lostDisks
-		} else {
-			end, _ := s.localEnd(id, p.Gen)
-			found[row.ID] = end < row.End
-		}
-	}
-	return found
 }
 
 // replaceableRows selects the lost segments in whose place others may have been copied from the backup.

@@ -149,6 +149,18 @@ func (c *Catalog) Add(seg tiers.RemoteSegment, replaces ...tiers.SegmentID) (err
 	return nil
 }
 
+// Finish records that an earlier owner's upload has become CopyFinished, and cancels its deletion. The partition must
+// still be opening, so that no step of that deletion has begun.
+func (c *Catalog) Finish(seg tiers.RemoteSegment) error {
+	seg.State = tiers.CopyFinished
+	x, err := c.index.Apply(seg)
+	if err == nil {
+		c.setIndex(x, "")
+		c.drop(func(d *Obsolete) bool { return d.Row.ID == seg.ID })
+	}
+	return err
+}
+
 // move changes the state of rows in the index. The rows are authoritative, so a transition that the
 // index cannot make causes a reload.
 func (c *Catalog) move(ids []tiers.SegmentID, to tiers.SegmentState) {

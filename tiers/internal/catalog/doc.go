@@ -18,9 +18,9 @@
 //
 //   - M1: A reload starts only while no write is in progress, and its rows are discarded if a write
 //     begins before they are applied.
-//   - M2: A leader deletes every unfinished upload that a reload finds. It aborts an unfinished
-//     rewrite in the control database instead, because the rewrite's commit may still be in flight and
-//     would make it the only copy.
+//   - M2: A leader deletes every unfinished upload that a reload finds, except one that it finishes
+//     while it opens (plan's R21). It aborts an unfinished rewrite in the control database instead,
+//     because the rewrite's commit may still be in flight and would make it the only copy.
 //   - M3: A segment is hidden from the index before its row is marked. A reload does not make it
 //     readable again, unless the deletion was derived from the rows and can be canceled.
 //   - M4: A follower reads rows only if their version has changed.

@@ -49,7 +49,10 @@ func (a *Segment) Put(ctx context.Context, bucket remote.Bucket, f *local.Segmen
 		}
 		return err
 	}
-	return a.uploadMeta(ctx, bucket, f, sums)
+	return a.putMeta(ctx, bucket, &remote.SegmentMeta{
+		ChunkCRC: sums.chunks, ChunkTimes: sums.times,
+		OffsetIndex: f.OffsetIndex, TimeIndex: f.TimeIndex, TxnIndex: f.TxnIndex, Producers: f.Producers,
+	})
 }
 
 // sum validates and indexes the batches, and returns their checksums.
@@ -67,14 +70,11 @@ func (a *Segment) sum(f *local.SegmentFiles) (recordSums, error) {
 	return sums, err
 }
 
-// uploadMeta uploads the metadata object, then reads it back and verifies it.
-func (a *Segment) uploadMeta(ctx context.Context, bucket remote.Bucket, f *local.SegmentFiles, sums recordSums) error {
+// putMeta adds the segment's identity to m and uploads it, then reads it back and verifies it.
+func (a *Segment) putMeta(ctx context.Context, bucket remote.Bucket, m *remote.SegmentMeta) error {
 	key := remote.MetaKey(a.Row)
-	encoded, err := remote.EncodeMeta(&remote.SegmentMeta{
-		Cluster: a.Cluster, TopicName: a.Name.Topic, Segment: a.Row, ChunkCRC: sums.chunks, ChunkTimes: sums.times,
-		OffsetIndex: f.OffsetIndex, TimeIndex: f.TimeIndex, TxnIndex: f.TxnIndex, Producers: f.Producers, Lineage: a.Lineage,
-		Validated: a.Validated,
-	})
+	m.Cluster, m.TopicName, m.Segment, m.Lineage, m.Validated = a.Cluster, a.Name.Topic, a.Row, a.Lineage, a.Validated
+	encoded, err := remote.EncodeMeta(m)
 	if err != nil {
 		return tiers.E(tiers.Other, "encode segment metadata", key, "%w", err)
 	}

@@ -1,0 +1,85 @@
+package partition
+
+// Before a leader deletes the unfinished uploads of its predecessors, it finishes those that have records which it
+// lacks (R21). It does not open while the bucket cannot show what they have stored.
+
+import (
+	"errors"
+
+	"github.com/strandline-io/strandline/remoteindex"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/upload"
+	"github.com/strandline-io/strandline/tiers/plan"
+)
+
+// finishUploadsAfter finishes the uploads that continue a classic leader's log.
+func (s *state) finishUploadsAfter(o opening, log plan.LocalLog) error {
+	if !s.id.Leads() {
+		return nil
+	}
+	return s.finishUploads(o, plan.InterruptedTails(s.index(), s.id.LogStart, log))
+}
+
+// finishUploadsWithin finishes the uploads with records of a leader's log that its disk lacks. Even those in the WAL
+// count, because its objects may be lost. keep means that the local log stays.
+func (s *state) finishUploadsWithin(o opening, keep bool) error {
+	lacking := []plan.Range{{End: noLimit}}
+	if keep {
+		lacking = []plan.Range{{End: s.local.LocalLogStart()}, {From: s.local.LogEnd(), End: noLimit}}
+	}
+	for _, d := range s.damage.Lost() {
+		lacking = append(lacking, plan.Range{From: d.From, End: d.To})
+	}
+	a := s.authority()
+	log := a.Between(max(a.Start, s.id.LogStart), a.End)
+	return s.finishUploads(o, plan.InterruptedIn(s.index(), log, lacking))
+}
+
+func (s *state) finishUploads(o opening, rows []tiers.RemoteSegment) error {
+	for _, row := range rows {
+		if o.deps.Cache == nil && o.deps.AcceptLoss {
+			continue
+		}
+		finished, err := s.completeObjects(o, row)
+		if errors.Is(err, upload.ErrGone) {
+			continue
+		}
+		if err == nil {
+			o.outside(func() { err = o.deps.Registry.CopyFinished(o.ctx, s.fence(), finished) })
+		}
+		if err == nil {
+			err = s.catalog.Finish(finished)
+		}
+		if err != nil {
+			return tiers.E(tiers.KindOf(err), "open", s.place,
+				"offsets [%d,%d) are not on this disk, and an interrupted upload may have them: %w", row.Base, row.End, err)
+		}
+		s.log.Warn("finished an interrupted upload, because this disk lacks its records",
+			"base_offset", row.Base, "end_offset", row.End, "segment_id", row.ID)
+	}
+	return nil
+}
+
+// completeObjects returns the finished row of an upload, and writes its metadata object if that is missing.
+func (s *state) completeObjects(o opening, row tiers.RemoteSegment) (_ tiers.RemoteSegment, err error) {
+	if o.deps.Cache == nil {
+		return row, tiers.E(tiers.RemoteUnavailable, "", "", "this node was started without a bucket: configure the "+
+			"bucket setting and restart it, or give them up with `strandline topic reopen TOPIC --accept-loss`")
+	}
+	bucket := o.deps.Cache.Bucket()
+	o.outside(func() { row, err = upload.Stored(o.ctx, bucket, row) })
+	if err != nil || row.MetaSize > 0 {
+		return row, err
+	}
+	others := s.uploads(o)
+	seg := upload.Segment{Row: row, Lineage: others.LineageBelow(row), Cluster: s.cluster, Name: s.id.Name}
+	if others.err != nil {
+		return row, others.err
+	}
+	log := remoteindex.Truth{Lineage: seg.Lineage, Start: s.id.LogStart, Bound: row.End}
+	producers, err := s.producersBefore(o, log, row.Base)
+	if err == nil {
+		o.outside(func() { err = seg.Describe(o.ctx, bucket, producers) })
+	}
+	return seg.Row, err
+}
