@@ -57,6 +57,7 @@ type host struct {
 	policies func() partition.Policies // returns the policy catalog for one partition
 
 	followerLags func(context.Context, partition.Identity, tiers.Offset) bool
+	askLogEnd    func(context.Context, tiers.NodeID, cluster.Replica) (cluster.LogEnd, error)
 
 	openings      chan struct{}              // one token for each partition that is recovering
 	reopens       chan struct{}              // requests a check for failed partitions

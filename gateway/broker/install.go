@@ -12,8 +12,8 @@ import (
 
 // install replaces the catalog with these topics. It opens new replicas, applies changed settings
 // and removes deleted topics. purging means that the outcome of a purge is undecided. The caller
-// holds the token.
-func (h *host) install(topics []control.Topic, purging bool) {
+// holds the token. gained means that a partition has moved to this node.
+func (h *host) install(topics []control.Topic, purging bool) (gained bool) {
 	old := h.catalog.Load()
 	entries := make([]*entry, len(topics))
 	var fresh []*slot
@@ -39,9 +39,7 @@ func (h *host) install(topics []control.Topic, purging bool) {
 				s.before = was
 				s.onDisk.Store(true)
 			}
-			if was != nil && !was.onDisk.Load() && s.onDisk.Load() && h.o.Cluster != nil {
-				h.o.Cluster.NoteNewReplica()
-			}
+			gained = gained || was != nil && !h.has(was.identity) && h.has(s.identity)
 			s.newStart = was != nil && p.LogStart > was.logStart()
 			s.epochUsed.Store(was == nil && h.usedBeforeStart(s))
 			was.supersede(s)
@@ -69,6 +67,7 @@ func (h *host) install(topics []control.Topic, purging bool) {
 	for _, e := range gone {
 		h.retire(e)
 	}
+	return gained
 }
 
 // shows reports whether e, which may be nil, needs no update for t. It takes constant time: a changed

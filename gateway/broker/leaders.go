@@ -67,10 +67,12 @@ func (b *Broker) registerMethods() {
 		waiting:         mesh.Register(m, "broker.waiting-producers", b.localWaiting),
 		resumed:         mesh.Register(m, "broker.reload-suspensions", b.reloadSuspensions),
 	}
+	b.host.askLogEnd = b.leaders.logEnd.Call
 	if b.o.Cluster != nil {
 		b.o.Cluster.AskWith(b.askReplicas)
 		b.o.Cluster.ContinueWith(b.recordContinuations)
 		b.o.Cluster.LeaveWith(b.checkLeaving)
+		b.o.Cluster.LeftWith(b.host.movedAway)
 	}
 }
 

@@ -2,13 +2,10 @@ package broker
 
 import (
 	"context"
-	"errors"
-	"io/fs"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/pause"
 )
 
@@ -59,9 +56,12 @@ func (u *catalogUpdater) followCluster(ctx context.Context) {
 func (u *catalogUpdater) installView(force bool) {
 	if v := u.o.Cluster.View(); v != u.view || force {
 		u.view, u.seen = v, v.Progress.Topics
-		u.host.install(v.Topics, u.stale)
+		gained := u.host.install(v.Topics, u.stale)
 		u.catalog.Load().fenceDeleted(v.Deleted)
 		u.o.Cluster.Applied(v)
+		if gained {
+			u.o.Cluster.NoteNewReplica()
+		}
 	}
 }
 
@@ -124,43 +124,6 @@ func (h *host) resignLoop(ctx context.Context) {
 			h.o.Log.Warn("transferring the leadership of offline partitions to other replicas", "partitions", len(rules), "failed_partitions", len(errs))
 		}
 	})
-}
-
-// removeReplica deletes the local log of a partition that was reassigned to other nodes.
-func (h *host) removeReplica(s *slot) {
-	id, dir := s.identity.ID, PartitionDir(h.o.DataDir, s.identity.ID)
-	for {
-		err := h.guard.MayDelete(s.life) // a rebuild must not expect the log here
-		message := "deleted the local replica of a partition that was reassigned to other nodes"
-		if err == nil && h.mayBeLastCopy(s.identity, dir) {
-			message = "set aside the local replica of a partition that was reassigned before a recovery had ended"
-			err = h.setAsideWith(id, func(aside string) error { return h.o.FS.Rename(dir, aside) })
-			if errors.Is(err, fs.ErrNotExist) {
-				err = nil
-			}
-		}
-		if err == nil {
-			err = errors.Join(h.o.FS.RemoveAll(dir), h.o.Disk.Forget(id))
-		}
-		if err == nil {
-			s.onDisk.Store(false)
-			h.o.Log.Info(message, "partition", s.identity.Name.String())
-			return
-		}
-		if !s.rest(lastReopen) {
-			return
-		}
-		h.o.Log.Warn("failed to delete the local replica of a reassigned partition; retrying", "partition", s.identity.Name.String(), "err", err)
-	}
-}
-
-// mayBeLastCopy reports whether a replica that has moved away may have records whose upload or commit is lost. A new
-// replica is in sync without those.
-func (h *host) mayBeLastCopy(id partition.Identity, dir string) bool {
-	if id.Seal.Sealed() && (h.o.recovering() || partition.MayBeBeyondWAL(h.o.FS, dir, id.Gen)) {
-		return true
-	}
-	return h.o.Cluster != nil && h.o.Cluster.State().MayLackUploads(id.Leader)
 }
 
 func errDiskLost(name string) error {

@@ -146,24 +146,71 @@ func TestSecondRecoveryStillAwaitsAMovedLog(t *testing.T) {
 	})
 }
 
-// The node has missed the move away from it, which the restored state knows.
+// The node has missed the move away from it, which the restored state knows. It keeps the log while the leader is down.
 func TestRecoveryAddsNoReplicaThatHasMovedAway(t *testing.T) {
-	directed(t, func(w *world, a, b, c *machine) {
-		p := w.createOld(settings{}, a, c)
-		w.sleep(lease)
-		w.crashNodes(c)
-		w.must(a.reassign(p, a.id, b.id))
-		w.awaitRow("the move", p, func(row control.Partition) bool { return row.Placement.IsZero() })
+	for _, bucketAlone := range []bool{false, true} {
+		t.Run(fmt.Sprint("bucketAlone=", bucketAlone), func(t *testing.T) {
+			directed(t, func(w *world, a, b, c *machine) {
+				p := w.moveFromCrashedNode(a, c)
+				older := w.stores().clone()
+				w.stopNodes(a)
+				w.startNodes(c)
+				w.createOn("later", nil, c)
+				w.sleep(time.Minute)
+				w.restoreSharedStores(older)
+				if bucketAlone {
+					w.dropDatabase()
+					w.applyRecover(recoverOn(c, nil))
+					w.own.setLost(false)
+				}
+				w.startInTurn(2, 0, 1)
+				w.equal(p.row().Replicas, []tiers.NodeID{1})
+				w.wantValues(p, "old")
+			})
+		})
+	}
+}
+
+// The directory lists no leftover, as under release 0.6.0.
+func TestRollbackAddsNoLogThatPredatesTheDatabase(t *testing.T) {
+	directed(t, func(w *world, a, _, c *machine) {
+		p := w.moveFromCrashedNode(a, c)
 		dir, older := c.glob("*-0")[0], w.stores().clone()
-		w.must(c.currentDisk().Rename(dir, "/leftover")) // as if its deletion failed
+		w.must(c.currentDisk().Rename(dir, "/leftover"))
 		w.startNodes(c)
 		w.sleep(time.Minute)
 		w.restoreSharedStores(older)
 		w.must(c.currentDisk().Rename("/leftover", dir))
 		w.startInTurn(0, 2, 1)
-		w.equal(p.row().Replicas, []tiers.NodeID{1, 2})
-		w.wantValues(p, "old")
+		w.equal(p.row().Replicas, []tiers.NodeID{1})
 	})
+}
+
+// The node stops before it has looked at its logs.
+func TestRollbackAddsNoLogOfARemovedNode(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p := w.moveFromCrashedNode(a, c)
+		w.retry("the removal", func() error { return a.admin().RemoveNode(w.ctx, c.id) })
+		w.sleep(lease)
+		older := w.stores().clone()
+		w.stopNodes(a)
+		w.startNodes(c)
+		w.crashNodes(c)
+		w.restoreSharedStores(older)
+		w.startInTurn(2, 0, 1)
+		w.equal(p.row().Replicas, []tiers.NodeID{1})
+	})
+}
+
+// moveFromCrashedNode leaves a log on the disk of a node that is down, and no longer a replica.
+func (w *world) moveFromCrashedNode(leader, crashed *machine) *partition {
+	p := w.createOld(settings{}, leader, crashed)
+	w.sleep(lease)
+	w.crashNodes(crashed)
+	w.must(leader.reassign(p, leader.id))
+	w.awaitRow("the move", p, func(row control.Partition) bool { return len(row.Replicas) == 1 })
+	w.sleep(lease) // for the bucket
+	return p
 }
 
 // joinAfterCopy moves a partition to a node that the copy of the stores does not know, and rolls back to that copy.
@@ -235,11 +282,7 @@ func TestTakeOverRepeatsThePurgeOfAMovedLog(t *testing.T) {
 		w.awaitCopies("first", c)
 		w.restoreSharedStores(older)
 		w.equal(w.startBesideProducer(p, a, b), []string(nil))
-		w.wantTakeOverAdvice(c)
-		w.takeOverOnce(c)
-		w.stopNodes(w.machines...)
-		w.recoverAndStartAll(c)
-		w.wantValues(p, "first")
+		w.wantPurgeAfterTakeOver(p, c)
 	})
 }
 
@@ -303,6 +346,64 @@ func TestMoveKeepsTheOnlyCopyOfALostUpload(t *testing.T) {
 			w.wantValues(p, "old", "middle", "new")
 		})
 	}
+}
+
+func TestMovedReplicaStaysUntilItsLeaderAnswers(t *testing.T) {
+	directed(t, func(w *world, a, _, c *machine) {
+		w.moveFromCrashedNode(a, c)
+		w.stopNodes(a)
+		w.startNodes(c)
+		w.sleep(time.Minute)
+		w.require(c.stores("old"), "the replica was deleted without an answer")
+		w.startNodes(a)
+		w.awaitEqual("the old replica", func() any { return c.glob("*-0*") }, "[]")
+	})
+}
+
+func TestMoveKeepsTheOnlyCopyOfAnUploadThatABackupLacks(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p := w.createOld(settings{}, a)
+		backup := w.firstRound(a)
+		w.produce(p, "middle")
+		w.uploadAll(p, 2)
+		w.must(a.reassign(p, c.id, a.id))
+		w.awaitInSync(p, a, c)
+		w.stopNodes(a)
+		w.produce(p, "new")
+		w.crashNodes(b, c)
+		w.bucket = memory.New()
+		w.applyRecover(recoverOn(c, backup))
+		w.own.setLost(false)
+		w.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: ".log", Sticky: true, Hold: w.ctx.Done()})
+		w.startNodes(w.machines...)
+		w.produce(p, "next")
+		w.rejected(c.reassign(p, c.id), "INVALID_REQUEST")
+		w.crashNodes(a)
+		w.bucket.Clear()
+		w.retry("the move", func() error { return c.reassign(p, c.id) })
+		w.sleep(time.Minute)
+		w.startNodes(a)
+		w.wantSetAside(a, "middle")
+	})
+}
+
+// The leader knows of no gap, but the recovery has yet to check the bucket.
+func TestMoveDuringARecoverySetsTheReplicaAside(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p := w.createOld(settings{}, a, c)
+		w.createOn("other", nil, b)
+		backup := w.firstRound(a)
+		w.stopNodes(w.machines...)
+		w.bucket = memory.New()
+		w.applyRecover(recoverOn(a, backup))
+		w.own.setLost(false)
+		w.startNodes(a, c) // the recovery awaits the third node's partitions
+		w.produce(p, "new")
+		w.awaitCopies("new", a, c)
+		a.allowEveryMove()
+		w.must(a.reassign(p, a.id))
+		w.wantSetAside(c, "new")
+	})
 }
 
 func TestNoReplicaLeavesBeforeTheBucketHasItsRecords(t *testing.T) {

@@ -177,12 +177,17 @@ func TestTakeOverRepeatsAPurgeThatAWaitingReplicaLacks(t *testing.T) {
 		w.restoreSharedStores(older)
 		w.startInTurn(1, 2)
 		w.equal(w.offer(p), []string(nil))
-		w.wantTakeOverAdvice(a)
-		w.takeOverOnce(a)
-		w.stopNodes(w.machines...)
-		w.recoverAndStartAll(a)
-		w.wantValues(p, "first")
+		w.wantPurgeAfterTakeOver(p, a)
 	})
+}
+
+// wantPurgeAfterTakeOver follows the advice of a node whose purge is lost, after which the partition had "first".
+func (w *world) wantPurgeAfterTakeOver(p *partition, m *machine) {
+	w.wantTakeOverAdvice(m)
+	w.takeOverOnce(m)
+	w.stopNodes(w.machines...)
+	w.recoverAndStartAll(m)
+	w.wantValues(p, "first")
 }
 
 // The restored database has the transaction as open, and its abort marker would take the offset of the commit.

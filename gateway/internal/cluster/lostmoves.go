@@ -33,12 +33,6 @@ func (s *State) PossibleHolders() []tiers.NodeID {
 	})
 }
 
-// MayLackUploads reports whether a leader may lack records whose uploads a rollback has undone.
-func (s *State) MayLackUploads(leader tiers.NodeID) bool {
-	n := s.Node(leader)
-	return len(s.LostMoves.Nodes) > 0 && n != nil && n.Health.Unreadable > 0
-}
-
 // awaitHolders adds the nodes that the database or a newer directory knows to LostMoves.
 func (s *State) awaitHolders(disk Disk) {
 	ids := union(s.nodeIDs(), without(disk.Witness.Nodes, s.LostMoves.Removed...))
@@ -78,8 +72,7 @@ func (s *State) assignedUntil(disk Disk, previous Node, rolledBack bool) (_ time
 	}
 }
 
-// Precede reports whether a directory has run after the assignments that a recovery has restored. It has then deleted
-// the logs that had moved away by that time.
+// Precede reports whether a directory has run after the assignments that a recovery has restored.
 func (l *LostMoves) Precede(disk Disk) bool {
 	if l.After.IsZero() {
 		return l.Rev > 0 && disk.Witness.Rev > l.Rev
@@ -87,13 +80,32 @@ func (l *LostMoves) Precede(disk Disk) bool {
 	return disk.Claim != nil && disk.Claim.Reached.Ran > l.After.UnixMilli()
 }
 
+// LeftFunc returns the partitions whose logs are still on the node's disk, although they have moved away.
+type LeftFunc func() []tiers.PartitionID
+
+// LeftWith sets the function that lists such logs for the Witness. Its result must follow each view that is Applied.
+func (m *Member) LeftWith(f LeftFunc) { m.left.Store(&f) }
+
+// observeMoves returns w with the assignments that the node has applied.
+func (m *Member) observeMoves(w Witness, s *State) Witness {
+	rev, left := m.applied.Load().Leaders, m.left.Load() // the revision first, because a later list covers it
+	if rev == 0 || left == nil || !s.confirmedBy(m.self(s)) {
+		return w
+	}
+	w.Left, w.Rejoined = (*left)(), false
+	if len(s.PossibleHolders()) == 0 || rev > w.Rev { // until they start, another recovery needs the same evidence
+		w.Rev = rev
+	}
+	return w
+}
+
 // addMovedLogs makes the node a replica of the leaderless partitions whose logs it has created after a time, and
-// returns the topics. An older log is left from a move away from the node, and may have records that were since
-// removed.
+// returns the topics. An older log is left from a move away from the node, like one that the Witness lists, and may
+// have records that were since removed.
 func (m *Member) addMovedLogs(
 	ctx context.Context, disk Disk, topics []control.Topic, after time.Time,
 ) ([]control.Topic, error) {
-	if disk.CreatedAt == nil {
+	if disk.CreatedAt == nil || disk.Witness.Rejoined {
 		return topics, nil
 	}
 	moved := map[tiers.PartitionID]bool{}
@@ -109,6 +121,9 @@ func (m *Member) addMovedLogs(
 			}
 			moved[id] = at.After(after)
 		}
+	}
+	for _, id := range disk.Witness.Left {
+		delete(moved, id)
 	}
 	var added []string
 	_, err := m.edit(ctx, nil, func(_ *State, all []control.Topic) error {

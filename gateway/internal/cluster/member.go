@@ -67,6 +67,7 @@ type Member struct {
 	resume  ContinueFunc // see ContinueWith; may be nil
 
 	mayLeave atomic.Pointer[LeaveFunc] // see LeaveWith
+	left     atomic.Pointer[LeftFunc]  // see LeftWith
 	joined   Claim                     // as of the end of Join
 
 	state   atomic.Pointer[State]

@@ -34,8 +34,14 @@ type Witness struct {
 	// Returned is the last Doubted at which another directory had run as the node meanwhile.
 	Returned int64 `json:"returned,omitempty"`
 
-	Nodes nodeIDs     `json:"nodes,omitempty"` // of the cluster, as of Recorded
-	Rev   control.Rev `json:"rev,omitempty"`   // of its topics, as of Recorded
+	Nodes nodeIDs `json:"nodes,omitempty"` // of the cluster, as of Recorded
+
+	// Rev is the revision of the topics that the node has applied. It is stored with Left, the partitions whose logs the
+	// directory still has although they had moved away by then, so that none of those passes for a lost move.
+	Rev  control.Rev         `json:"rev,omitempty"`
+	Left []tiers.PartitionID `json:"left,omitempty"`
+	// Rejoined means that the node was removed after Left was stored, so that all of its logs have moved away.
+	Rejoined bool `json:"rejoined,omitempty"`
 }
 
 // lastStamp returns the highest stamp that the record knows of a node, whose entry n may be new.
@@ -70,6 +76,9 @@ func (s *State) examine(disk Disk, previous Node) (_ Witness, rolledBack bool) {
 	if rolledBack {
 		w.RolledBack, w.SkippedBeforeRollback = w.Doubted, w.Skipped
 	}
+	if _, removed := s.Removed[previous.ID]; removed && !rolledBack {
+		w.Rejoined = true
+	}
 	w.Incarnation, w.Stopped, w.Skipped = s.Verified, false, s.record.SkippedEpochs
 	w.Mixed = s.runsEarlierRelease()
 	return w, rolledBack
@@ -85,11 +94,7 @@ func (s *State) confirmedBy(n *Node) bool {
 func (w Witness) observe(s *State, id tiers.NodeID, disk string) Witness {
 	if n := s.Node(id); s.confirmedBy(n) && n.Disk == disk {
 		w.Recorded, w.Incarnation, w.Skipped = max(w.Recorded, n.Stamp), s.Verified, s.record.SkippedEpochs
-		awaited := s.PossibleHolders()
-		w.Mixed, w.Nodes = s.runsEarlierRelease(), union(s.nodeIDs(), awaited)
-		if len(awaited) == 0 || s.record.Rev > w.Rev { // until they start, another recovery needs the same evidence
-			w.Rev = s.record.Rev
-		}
+		w.Mixed, w.Nodes = s.runsEarlierRelease(), union(s.nodeIDs(), s.PossibleHolders())
 	}
 	return w
 }

@@ -24,7 +24,8 @@ func (d Disk) isCurrent(n *Node) bool { return d.ID == n.Disk && d.Stamp >= n.St
 
 // stamper advances the stamp of the data directory.
 type stamper struct {
-	write  func(int64, Witness) error // nil until the node has joined with the directory
+	write  func(int64, Witness) error    // nil until the node has joined with the directory
+	moves  func(Witness, *State) Witness // see observeMoves
 	node   tiers.NodeID
 	disk   string
 	stored atomic.Int64 // the directory durably has at least this stamp
@@ -47,7 +48,7 @@ func (s *stamper) advance(ctx context.Context, floor int64, record *State, stopp
 		defer close(done)
 		defer s.turn.Release()
 		next := max(s.stored.Load(), floor) + 1
-		s.witness = s.witness.observe(record, s.node, s.disk)
+		s.witness = s.moves(s.witness.observe(record, s.node, s.disk), record)
 		s.witness.Stopped = stopped
 		if s.write(next, s.witness) == nil { // the partitions report a full or failed disk
 			s.stored.Store(next)
@@ -63,6 +64,7 @@ func (s *stamper) advance(ctx context.Context, floor int64, record *State, stopp
 // whatever that directory may lack.
 func (m *Member) recordDisk(ctx context.Context, disk Disk, previous Node) error {
 	m.stamp.write, m.stamp.node, m.stamp.disk, m.stamp.witness = disk.SetStamp, m.o.Node, disk.ID, m.found
+	m.stamp.moves = m.observeMoves
 	// The record's stamp is the evidence of a rollback, so it rises only after the directory has the finding.
 	m.stamp.advance(ctx, max(disk.Stamp, m.State().lastStamp(previous)), m.State(), false)
 	m.stamp.stored.CompareAndSwap(0, disk.Stamp)
