@@ -85,11 +85,13 @@ func TestCopyOfACutTail(t *testing.T) {
 	l.step(func(s *state) { s.isr.Others[0].InSync = false })
 	l.roll()
 	l.run("copy.planned")
-	l.run("copy.started")
-	finish := l.take("copy.uploaded")
-	tools := l.tools()
-	c.elect(2) // it lacks [4,6)
-	finish.run(t.Context(), tools)
+	put, tools := l.take("copy.started"), l.tools()
+	c.elect(2) // it lacks [4,6), and would finish an upload that had stored them (R21)
+	uploaded, ok := put.run(t.Context(), tools).(uploadDone)
+	if !ok || uploaded.err != nil {
+		t.Fatalf("the late upload has the outcome %+v", uploaded)
+	}
+	finishJob{uploaded.attempt}.run(t.Context(), tools)
 	if rows := c.first.rows.list(); len(rows) != 1 || rows[0] != "[0,6) copy-started" {
 		t.Fatalf("rows %v", rows)
 	}
