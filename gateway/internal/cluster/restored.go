@@ -113,10 +113,8 @@ func (s *State) wasOnlineSince(id tiers.NodeID, at time.Time) bool {
 // the directory of a stopped node, and may be nil.
 func (s *State) AwaySinceRollback(id tiers.NodeID, disk *Disk) (away []tiers.NodeID) {
 	at := s.Restored
-	if entry := s.Node(id); disk != nil && entry != nil {
-		if _, rolledBack := s.examine(*disk, *entry); rolledBack {
-			at = s.restoredAt(*disk)
-		}
+	if disk != nil && s.IsOlderThan(id, *disk) {
+		at = s.restoredAt(*disk)
 	}
 	for _, n := range s.Nodes {
 		if !s.wasOnlineSince(n.ID, at) {
@@ -132,4 +130,12 @@ func (s *State) AwaySinceRollback(id tiers.NodeID, disk *Disk) (away []tiers.Nod
 // HasForgotten reports whether a directory has run on this database as a node that it does not know.
 func (s *State) HasForgotten(id tiers.NodeID, disk Disk) bool {
 	return s.Node(id) == nil && disk.ranUnder(s.Claim) && s.Removed[id] < disk.Witness.Recorded
+}
+
+// IsOlderThan reports whether the next start of a node with a directory will find the database rolled back.
+func (s *State) IsOlderThan(id tiers.NodeID, disk Disk) (rolledBack bool) {
+	if entry := s.Node(id); entry != nil {
+		_, rolledBack = s.examine(disk, *entry)
+	}
+	return rolledBack
 }

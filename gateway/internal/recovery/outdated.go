@@ -44,6 +44,9 @@ func (s *Survey) inspectLocalReplicas() (err error) {
 	if s.members.HasForgotten(s.site.Node, *s.site.Disk) {
 		s.noteOutdated([]string{fmt.Sprintf("it does not know node %d, which has run on it", s.site.Node)})
 	}
+	if s.members.IsOlderThan(s.site.Node, *s.site.Disk) { // the newer logs may all be on other nodes
+		s.noteOutdated([]string{fmt.Sprintf("node %d has run on a later state of it", s.site.Node)})
+	}
 	return node.disk.err()
 }
 
