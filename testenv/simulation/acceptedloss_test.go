@@ -25,8 +25,7 @@ func (c nodePair) loseSealedLog(kept tiers.Offset) {
 	c.switchTo(seal.Phase1)
 	c.leaveAlone(c.a)
 	c.write("WAL", 80, 90)
-	c.crashNodes(c.a)
-	release()
+	c.crashBeforeUpload(release)
 	if kept == 0 {
 		c.wipeNodes(c.a)
 	} else {

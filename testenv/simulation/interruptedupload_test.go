@@ -4,6 +4,7 @@ package simulation
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -30,6 +31,7 @@ func (w *world) crashDuringUpload(p *partition, suffix string) {
 
 // eachInterruption plays a script for an upload that has stored only its records, and for one with both objects.
 func (d *deployment) eachInterruption(t *testing.T, script func(w *world, suffix string)) {
+	t.Helper()
 	for _, suffix := range []string{".log", ".meta"} {
 		t.Run(suffix, func(t *testing.T) {
 			d.play(t, func(w *world) {
@@ -152,6 +154,54 @@ func TestInterruptedUploadOutlastsTheWAL(t *testing.T) {
 	})
 }
 
+func TestIntactWALNeedsNoInterruptedUpload(t *testing.T) {
+	for name, fault := range map[string]memory.Fault{
+		"denied": {Ops: memory.OpRead, Err: remote.ErrDenied},
+		"full":   {Ops: memory.OpPut, Err: remote.ErrFull},
+	} {
+		t.Run(name, func(t *testing.T) {
+			directed(t, func(w *world, a, b, c *machine) {
+				p := w.createOn("t", settings{"diskless.enable": "true"}, a)
+				w.produce(p, "stored")
+				w.crashDuringUpload(p, ".log")
+				w.wipeNodes(a)
+				fault.Key, fault.Sticky = strings.TrimSuffix(w.bucket.Keys(remote.TopicsPrefix)[0], ".log"), true
+				w.bucket.Add(fault)
+				w.startNodes(a, b, c)
+				w.wantValues(p, "stored")
+			})
+		})
+	}
+}
+
+func TestDamagedInterruptedUploadIsAReportedLoss(t *testing.T) {
+	cluster.eachInterruption(t, func(w *world, suffix string) {
+		a := w.machines[0]
+		p := w.createOld(settings{}, a)
+		w.produce(p, "lost")
+		w.crashDuringUpload(p, suffix)
+		key := w.bucket.Keys(remote.TopicsPrefix)[2]
+		if suffix == ".log" {
+			w.corruptObject(key, "lost")
+		} else {
+			w.must(w.bucket.Delete(w.ctx, key))
+		}
+		objects := w.bucket.Keys(remote.TopicsPrefix)
+		w.wipeNodes(a)
+		w.startInTurn(0, 1, 2)
+		w.stopNodes(w.machines...)
+		w.equal(fmt.Sprint(w.applyRecover(recoverOn(a, nil)).Unconfirmed), "[t/0, offsets [1,2)]")
+		w.own.setLost(false)
+		w.startInTurn(0, 1, 2)
+		w.equal(w.offer(p), []string(nil))
+		w.equal(w.bucket.Keys(remote.TopicsPrefix), objects)
+		w.must(containing(checked(a.conditions())(w), "--accept-loss"))
+		w.must(a.admin().Reopen(w.ctx, "t", 0, true))
+		w.produce(p, "next")
+		w.wantRecords(p, atOffsets(0, "old"), atOffsets(2, "next"))
+	})
+}
+
 func TestInterruptedUploadKeepsItsAbortedTransactions(t *testing.T) {
 	cluster.eachInterruption(t, func(w *world, suffix string) {
 		a := w.machines[0]
@@ -187,7 +237,7 @@ func TestLeaderWaitsForTheBucketBeforeItGivesUpAnUpload(t *testing.T) {
 
 // The leader has evicted the segment since the copy of the database, in which the upload is unfinished.
 func TestRollbackKeepsAnUploadThatWasUnfinished(t *testing.T) {
-	directed(t, func(w *world, a, b, c *machine) {
+	directed(t, func(w *world, a, _, _ *machine) {
 		p := w.createOn("t", nil, a)
 		w.produce(p, "stored")
 		release := make(chan struct{})

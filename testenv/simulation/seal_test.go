@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/broker"
@@ -111,6 +112,19 @@ func (c nodePair) holdPuts(prefix string) (release func()) {
 	held, release := context.WithCancel(c.ctx)
 	c.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: prefix, Sticky: true, Hold: held.Done()})
 	return release
+}
+
+// crashBeforeUpload crashes a, and lets the uploads that release frees store nothing.
+func (c nodePair) crashBeforeUpload(release func()) {
+	c.crashNodes(c.a)
+	before := c.bucket.Keys("topics/")
+	release()
+	c.sleep(time.Millisecond)
+	for _, key := range c.bucket.Keys("topics/") {
+		if !slices.Contains(before, key) {
+			c.must(c.bucket.Delete(c.ctx, key))
+		}
+	}
 }
 
 // fork leaves b down with its own offsets [80,endB), and a as the leader with its own [80,100).
@@ -282,8 +296,7 @@ func TestOnlyInSyncReplicaIsLost(t *testing.T) {
 	pairScenario(t, func(c nodePair) {
 		release := c.sealAlone()
 		c.write("WAL", 100, 110)
-		c.crashNodes(c.a)
-		release()
+		c.crashBeforeUpload(release)
 		c.startNodes(c.b)
 		c.wantInvalid("unclean elections are not allowed", func() error { return c.storeElection(c.p, c.b, true) })
 		c.wantInvalid("already written", c.resealOnB(80, true))
@@ -373,8 +386,7 @@ func TestShortLeaderYields(t *testing.T) {
 func TestShortLeaderWaitsAlone(t *testing.T) {
 	pairScenario(t, func(c nodePair) {
 		release := c.sealAlone()
-		c.crashNodes(c.a)
-		release()
+		c.crashBeforeUpload(release)
 		c.layLog(c.a, c.p, replicaLog{c.p.row().Seal.Lineage, 60})
 		c.startNodes(c.a)
 		c.startNodes(c.b)

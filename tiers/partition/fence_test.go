@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/remote"
 )
 
 // diverged is a cluster whose node 1 has led epoch 2 up to 12 and epoch 3 up to 16,
@@ -85,13 +86,15 @@ func TestCopyOfACutTail(t *testing.T) {
 	l.step(func(s *state) { s.isr.Others[0].InSync = false })
 	l.roll()
 	l.run("copy.planned")
-	put, tools := l.take("copy.started"), l.tools()
-	c.elect(2) // it lacks [4,6), and would finish an upload that had stored them (R21)
-	uploaded, ok := put.run(t.Context(), tools).(uploadDone)
-	if !ok || uploaded.err != nil {
-		t.Fatalf("the late upload has the outcome %+v", uploaded)
+	l.run("copy.started")
+	finish := l.take("copy.uploaded")
+	tools := l.tools()
+	// The next leader would finish an upload that has stored records which it lacks (R21).
+	if err := l.w.bucket.Delete(t.Context(), l.w.bucket.Keys(remote.TopicsPrefix)...); err != nil {
+		t.Fatal(err)
 	}
-	finishJob{uploaded.attempt}.run(t.Context(), tools)
+	c.elect(2) // it lacks [4,6)
+	finish.run(t.Context(), tools)
 	if rows := c.first.rows.list(); len(rows) != 1 || rows[0] != "[0,6) copy-started" {
 		t.Fatalf("rows %v", rows)
 	}

@@ -4,12 +4,16 @@ package partition
 // lacks (R21). It does not open while the bucket cannot show what they have stored.
 
 import (
+	"context"
 	"errors"
+	"time"
 
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/upload"
+	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/plan"
+	"github.com/strandline-io/strandline/tiers/remote"
 )
 
 // finishUploadsAfter finishes the uploads that continue a classic leader's log.
@@ -41,23 +45,42 @@ func (s *state) finishUploads(o opening, rows []tiers.RemoteSegment) error {
 			continue
 		}
 		finished, err := s.completeObjects(o, row)
-		if errors.Is(err, upload.ErrGone) {
+		switch {
+		case err == nil:
+			err = s.finishRow(o, finished)
+		case errors.Is(err, upload.ErrNotStored), s.isSafeInWAL(o, row):
+			continue
+		case errors.Is(err, upload.ErrGone):
+			s.log.Error("an interrupted upload with records that this disk lacks is damaged",
+				"base_offset", row.Base, "end_offset", row.End, "key", remote.SegmentKey(row), "err", err)
+			s.damagedUploadEnd = max(s.damagedUploadEnd, row.End)
 			continue
 		}
-		if err == nil {
-			o.outside(func() { err = o.deps.Registry.CopyFinished(o.ctx, s.fence(), finished) })
-		}
-		if err == nil {
-			err = s.catalog.Finish(finished)
-		}
 		if err != nil {
-			return tiers.E(tiers.KindOf(err), "open", s.place,
-				"offsets [%d,%d) are not on this disk, and an interrupted upload may have them: %w", row.Base, row.End, err)
+			return tiers.E(tiers.KindOf(err), "", "", "offsets [%d,%d) are not on this disk, so the partition opens only once "+
+				"the leader can finish their interrupted upload: %w", row.Base, row.End, err)
 		}
-		s.log.Warn("finished an interrupted upload, because this disk lacks its records",
-			"base_offset", row.Base, "end_offset", row.End, "segment_id", row.ID)
 	}
 	return nil
+}
+
+func (s *state) finishRow(o opening, row tiers.RemoteSegment) (err error) {
+	o.outside(func() { err = o.deps.Registry.CopyFinished(o.ctx, s.fence(), row) })
+	if err != nil {
+		return err
+	}
+	s.log.Warn("finished an interrupted upload, because this disk lacks its records",
+		"base_offset", row.Base, "end_offset", row.End, "segment_id", row.ID)
+	return s.catalog.Finish(row)
+}
+
+// isSafeInWAL reports whether the WAL is proven to have the records of an upload, which is then not needed.
+func (s *state) isSafeInWAL(o opening, row tiers.RemoteSegment) bool {
+	if max(row.Base, s.id.LogStart) < s.walStart() {
+		return false
+	}
+	lacks, err := s.walLacks(o, row.Base, row.End)
+	return err == nil && !lacks
 }
 
 // completeObjects returns the finished row of an upload, and writes its metadata object if that is missing.
@@ -82,4 +105,20 @@ func (s *state) completeObjects(o opening, row tiers.RemoteSegment) (_ tiers.Rem
 		o.outside(func() { err = seg.Describe(o.ctx, bucket, producers) })
 	}
 	return seg.Row, err
+}
+
+// CheckInterrupted reports whether an unfinished upload has stored an object, and whether a leader can finish it.
+func CheckInterrupted(ctx context.Context, b remote.Bucket, row tiers.RemoteSegment) (stored, intact bool, err error) {
+	row, err = upload.Stored(ctx, b, row)
+	if err == nil && row.MetaSize == 0 {
+		producers, _ := local.LoadProducers("", nil, time.Time{}) // an empty snapshot is valid
+		_, err = upload.ScanStored(ctx, b, row, producers)
+	}
+	switch {
+	case errors.Is(err, upload.ErrNotStored):
+		return false, false, nil
+	case errors.Is(err, upload.ErrGone):
+		return true, false, nil
+	}
+	return true, err == nil, err
 }

@@ -375,7 +375,7 @@ func (s *state) lead(o opening, uncompared bool) error {
 	if err := s.catchUp(o); err != nil {
 		return err
 	}
-	o.deps.Acknowledged = max(o.deps.Acknowledged, s.lostUploadEnd(o))
+	o.deps.Acknowledged = max(o.deps.Acknowledged, s.lostUploadEnd(o), s.damagedUploadEnd)
 	if err := s.verifyLocalSegments(o); err != nil {
 		return err
 	}

@@ -131,7 +131,7 @@ func (s *state) checkReplica(o opening) (keep bool, err error) {
 
 // isOnlyCopy reports whether the WAL cannot replace the local log, because it has lost commits or objects. Even an
 // empty log can be the only evidence of which offsets were assigned.
-func (s *state) isOnlyCopy(o opening) (_ bool, err error) {
+func (s *state) isOnlyCopy(o opening) (bool, error) {
 	from, end := s.local.LocalLogStart(), s.local.LogEnd()
 	if end > max(s.wal.status.End, s.wal.start) {
 		return true, nil
@@ -139,6 +139,11 @@ func (s *state) isOnlyCopy(o opening) (_ bool, err error) {
 	if max(from, s.wal.status.Start) >= end {
 		return false, nil
 	}
+	return s.walLacks(o, from, end)
+}
+
+// walLacks reads the WAL, and reports whether its objects with offsets in [from, end) are damaged.
+func (s *state) walLacks(o opening, from, end tiers.Offset) (_ bool, err error) {
 	o.outside(func() { _, err = s.wal.log.Verify(o.ctx, true) })
 	return slices.ContainsFunc(s.wal.log.Damage(), func(d wal.Damage) bool { return d.From < end && from < d.End }), err
 }

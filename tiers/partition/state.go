@@ -66,6 +66,10 @@ type state struct {
 	continued continuationState
 	givenUp   []local.Range // the accepted losses in the local log when it opened
 
+	// damagedUploadEnd is the end of the interrupted uploads that an opening leader needs, and has found damaged. Only
+	// committed records are uploaded, so their offsets must not be assigned again.
+	damagedUploadEnd tiers.Offset
+
 	// Followers only.
 	leaderHighWatermark tiers.Offset
 	matched             tiers.Offset // the leader is known to have the same records below it, as durably as required

@@ -23,6 +23,7 @@ import (
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/plan"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/wal"
@@ -151,15 +152,15 @@ func (s *Survey) storedExtents(ctx context.Context, c Choice, commits *wal.Recov
 		}
 	}
 	s.absent = 0
+	var interrupted []tiers.RemoteSegment
 	err = control.ScanState(ctx, s.store, func(_ control.State, rows iter.Seq2[tiers.RemoteSegment, error]) error {
 		for row, err := range rows {
 			switch e := extents[row.Partition]; {
 			case err != nil:
 				return err
 			case e == nil || row.Gen != e.gen:
-			case plan.IsInterrupted(row) && inSource[row.ID]: // the leader finishes it, unless its disk has the records
-				e.served = extend(e.served, seal.Range{From: row.Base, End: row.End})
-				e.known.End = max(e.known.End, row.End)
+			case plan.IsInterrupted(row):
+				interrupted = append(interrupted, row)
 			case row.State != tiers.CopyFinished:
 			case inSource[row.ID]:
 				e.served = extend(e.served, seal.Range{From: row.Base, End: row.End})
@@ -169,6 +170,9 @@ func (s *Survey) storedExtents(ctx context.Context, c Choice, commits *wal.Recov
 		}
 		return nil
 	})
+	for i := 0; err == nil && i < len(interrupted); i++ {
+		err = extents[interrupted[i].Partition].addInterrupted(ctx, s.sourceOf(c), interrupted[i])
+	}
 	var all []extent
 	for e := range maps.Values(extents) {
 		all = append(all, *e)
@@ -176,6 +180,18 @@ func (s *Survey) storedExtents(ctx context.Context, c Choice, commits *wal.Recov
 		s.absentWAL = s.absentWAL || len(without(e.walGaps, unneeded)) > 0
 	}
 	return all, err
+}
+
+// addInterrupted counts an unfinished upload as its leader will, if its disk lacks the records.
+func (e *extent) addInterrupted(ctx context.Context, b remote.Bucket, row tiers.RemoteSegment) error {
+	stored, intact, err := partition.CheckInterrupted(ctx, b, row)
+	if stored {
+		e.known.End = max(e.known.End, row.End)
+	}
+	if intact {
+		e.served = append(e.served, seal.Range{From: row.Base, End: row.End})
+	}
+	return err
 }
 
 // segments returns those whose records are in the bucket.

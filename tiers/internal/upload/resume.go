@@ -18,32 +18,34 @@ import (
 
 const opResume = "finish interrupted upload"
 
+// ErrNotStored means that an interrupted upload has left no object.
+var ErrNotStored = errors.New("the upload has stored nothing")
+
 // Stored returns an unfinished row with the fields that its objects provide. MetaSize stays 0 if the metadata object
-// is missing or corrupt. It returns ErrGone if the records are missing, or differ from that object's description.
+// is missing or corrupt. It returns ErrGone if that object describes records which are missing or have another size.
 func Stored(ctx context.Context, bucket remote.Bucket, row tiers.RemoteSegment) (tiers.RemoteSegment, error) {
-	key := remote.SegmentKey(row)
-	records, err := bucket.Stat(ctx, key)
-	switch {
-	case errors.Is(err, remote.ErrNotFound):
-		return row, ErrGone
-	case err != nil:
-		return row, tiers.E(fault.ReadKind(err), opResume, key, "%w", err)
-	}
 	var meta *remote.SegmentMeta
 	_, damage, err := remote.ReadSound(ctx, bucket, remote.MetaKey(row), remote.MaxMetaSize, func(raw []byte) (err error) {
 		meta, err = remote.DecodeMetaOf(raw, row)
 		return err
 	})
-	switch {
-	case err != nil:
+	if err != nil {
 		return row, tiers.E(fault.ReadKind(err), opResume, remote.MetaKey(row), "%w", err)
-	case damage != nil:
-		row.Size, row.MetaSize = records.Size, 0
-		return row, nil //nolint:nilerr // Describe replaces the object
-	case meta.Segment.Size != records.Size:
-		return row, ErrGone
 	}
-	return withContent(row, meta.Segment), nil
+	records, err := bucket.Stat(ctx, remote.SegmentKey(row)) // second, because a paused uploader may go on meanwhile
+	missing := errors.Is(err, remote.ErrNotFound)
+	switch {
+	case missing && errors.Is(damage, remote.ErrNotFound):
+		return row, ErrNotStored
+	case err != nil && !missing:
+		return row, tiers.E(fault.ReadKind(err), opResume, remote.SegmentKey(row), "%w", err)
+	case missing || damage == nil && meta.Segment.Size != records.Size:
+		return row, ErrGone
+	case damage == nil:
+		return withContent(row, meta.Segment), nil
+	}
+	row.Size, row.MetaSize = records.Size, 0
+	return row, nil
 }
 
 // withContent returns row with the fields of s that depend on the objects.
@@ -53,19 +55,29 @@ func withContent(row, s tiers.RemoteSegment) tiers.RemoteSegment {
 	return row
 }
 
-// Describe writes the metadata object for the stored records of Row, whose Size must be set. producers is the state
-// before them. It returns ErrGone if the records are corrupt or incomplete.
+// Describe writes the metadata object for a Row that Stored has returned. producers is the state before its records.
 func (a *Segment) Describe(ctx context.Context, bucket remote.Bucket, producers *local.Producers) error {
-	m, err := Scan(ctx, bucket, a.Row, producers, func(batch.Header) {})
-	switch {
-	case tiers.KindOf(err) == tiers.CorruptMessage:
-		return fmt.Errorf("%w: %w", ErrGone, err)
-	case err != nil:
-		return tiers.E(cmp.Or(tiers.KindOf(err), fault.ReadKind(err)), opResume, remote.SegmentKey(a.Row), "%w", err)
-	case m.Segment.End != a.Row.End:
-		return ErrGone
+	m, err := ScanStored(ctx, bucket, a.Row, producers)
+	if err != nil {
+		return err
 	}
 	a.Row = withContent(a.Row, m.Segment)
 	m.Producers = producers.Snapshot()
 	return a.putMeta(ctx, bucket, m)
+}
+
+// ScanStored is Scan for the result of Stored. It returns ErrGone if the records are corrupt or incomplete.
+func ScanStored(
+	ctx context.Context, bucket remote.Bucket, row tiers.RemoteSegment, producers *local.Producers,
+) (*remote.SegmentMeta, error) {
+	m, err := Scan(ctx, bucket, row, producers, func(batch.Header) {})
+	switch {
+	case tiers.KindOf(err) == tiers.CorruptMessage:
+		return nil, fmt.Errorf("%w: %w", ErrGone, err)
+	case err != nil:
+		return nil, tiers.E(cmp.Or(tiers.KindOf(err), fault.ReadKind(err)), opResume, remote.SegmentKey(row), "%w", err)
+	case m.Segment.End != row.End:
+		return nil, ErrGone
+	}
+	return m, nil
 }
