@@ -56,8 +56,8 @@ type host struct {
 	losses   *lossRecord               // nil on a single node
 	policies func() partition.Policies // returns the policy catalog for one partition
 
-	followerLags func(context.Context, partition.Identity, tiers.Offset) bool
-	askLogEnd    func(context.Context, tiers.NodeID, cluster.Replica) (cluster.LogEnd, error)
+	followerLags   func(context.Context, partition.Identity, tiers.Offset) bool
+	confirmReplica func(context.Context, tiers.NodeID, formerReplica) (partition.Confirmation, error)
 
 	openings      chan struct{}              // one token for each partition that is recovering
 	reopens       chan struct{}              // requests a check for failed partitions

@@ -46,6 +46,7 @@ type offsetRequest struct {
 func (b *Broker) registerMethods() {
 	m := b.o.Mesh
 	b.host.followerLags = b.followerLags
+	b.host.confirmReplica = mesh.Register(m, "broker.confirm-replica", b.confirmLocally).Call
 	b.announcer = b.newAnnouncer()
 	b.leaders = leaderMethods{
 		status:          mesh.Register(m, "broker.status", b.localStatus),
@@ -67,7 +68,6 @@ func (b *Broker) registerMethods() {
 		waiting:         mesh.Register(m, "broker.waiting-producers", b.localWaiting),
 		resumed:         mesh.Register(m, "broker.reload-suspensions", b.reloadSuspensions),
 	}
-	b.host.askLogEnd = b.leaders.logEnd.Call
 	if b.o.Cluster != nil {
 		b.o.Cluster.AskWith(b.askReplicas)
 		b.o.Cluster.ContinueWith(b.recordContinuations)

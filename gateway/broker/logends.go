@@ -115,7 +115,6 @@ func logEndOf(o *partition.Owner) cluster.LogEnd {
 	}
 	return cluster.LogEnd{
 		Epoch: v.Lineage.Last(), Offset: v.LogEnd, OnDisk: v.LocalLogEnd, State: cluster.LogOpen, Lineage: v.Lineage,
-		Unreadable: len(o.Damage()) > 0,
 	}
 }
 

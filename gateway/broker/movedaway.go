@@ -1,8 +1,6 @@
 package broker
 
-// A new replica copies only the end of the log, and is in sync without the earlier records whose upload or commit is
-// lost. A replica that has moved away may have their last copy, so it is deleted only once the leader has answered that
-// it can read the whole log.
+// The log of a replica that has moved away is deleted only once the partition's leader has confirmed its records.
 
 import (
 	"context"
@@ -10,15 +8,15 @@ import (
 	"io/fs"
 	"time"
 
-	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/pause"
 )
 
 const (
 	firstLeaderQuestion = 50 * time.Millisecond // the leader enters the new epoch at the same time
-	leaderAnswerTimeout = 10 * time.Second
+	leaderAnswerTimeout = 2 * time.Minute
 )
 
 // removeReplica deletes or sets aside the local log of a partition that was reassigned to other nodes.
@@ -64,22 +62,51 @@ func (h *host) tryRemoveReplica(s *slot) error {
 	return nil
 }
 
-// mayBeLastCopy fails until the leader has answered. Its answer is not enough while a recovery still checks the bucket.
+// mayBeLastCopy fails until the leader has answered, which one of release 0.6.0 never does. A log from before a purge
+// has no records of the current history, and needs no answer.
 func (h *host) mayBeLastCopy(ctx context.Context, id partition.Identity, dir string) (bool, error) {
 	if id.Seal.Sealed() && (h.o.recovering() || partition.MayBeBeyondWAL(h.o.FS, dir, id.Gen)) {
 		return true, nil
 	}
-	if id.Leader == noLeader {
-		return false, tiers.E(tiers.NotLeader, "", "", "the partition has no leader")
-	}
-	ctx, cancel := context.WithTimeout(ctx, leaderAnswerTimeout)
-	defer cancel()
-	unchecked := h.o.recovering() // first, because the end of a recovery can reveal a gap
-	end, err := h.askLogEnd(ctx, id.Leader, cluster.Replica{Partition: id.ID, Epoch: id.Epoch, Node: id.Leader})
+	log, err := h.o.Disk.Outline(id.ID, dir, id.Gen)
 	if err != nil {
-		return false, tiers.E(tiers.Other, "", "", "ask the leader whether it can read all records: %w", err)
+		return true, nil //nolint:nilerr // an unreadable log is set aside, where the status shows it
 	}
-	return end.Unreadable || unchecked, nil
+	for log.Offsets.From < log.Offsets.To {
+		if id.Leader == noLeader {
+			return false, tiers.E(tiers.NotLeader, "", "", "the partition has no leader that could confirm its records")
+		}
+		asking, cancel := context.WithTimeout(ctx, leaderAnswerTimeout)
+		answer, err := h.confirmReplica(asking, id.Leader, formerReplica{id.ID, id.Gen, log})
+		cancel()
+		if err != nil || answer.Lacks {
+			return answer.Lacks, err
+		}
+		log.Offsets.From = answer.Next
+	}
+	return false, nil
+}
+
+// formerReplica is the request of broker.confirm-replica.
+type formerReplica struct {
+	Partition tiers.PartitionID
+	Gen       tiers.HistoryGen
+	Log       local.Outline
+}
+
+// confirmLocally also answers for a deleted topic.
+func (b *Broker) confirmLocally(ctx context.Context, r formerReplica) (partition.Confirmation, error) {
+	if e := b.Catalog().byID[r.Partition.Topic]; e != nil {
+		o, err := e.owner(r.Partition.Index)
+		if err != nil {
+			return partition.Confirmation{}, err
+		}
+		if o.Identity().Gen == r.Gen {
+			return o.Confirm(ctx, r.Log)
+		}
+	}
+	return partition.Confirmation{}, tiers.E(tiers.NotLeader, "confirm replica", r.Partition.String(),
+		"this node does not have that history of the partition")
 }
 
 // movedAway returns the partitions whose logs are still on the disk, although they were reassigned to other nodes.

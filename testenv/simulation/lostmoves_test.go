@@ -124,6 +124,19 @@ func TestRecoveryKeepsALogWhoseMoveIsLost(t *testing.T) {
 	}
 }
 
+// Every log has moved away from the node, so only its stamp shows the rollback.
+func TestRecoveryNoticesARollbackOnANodeWithoutLogs(t *testing.T) {
+	directed(t, func(w *world, a, _, c *machine) {
+		p := w.createOld(settings{"diskless.enable": "true"}, a)
+		older := w.stores().clone()
+		w.moveAndWrite(p, a, c)
+		w.restoreSharedStores(older)
+		w.recoverAndStartAll(a)
+		w.produce(p, "next")
+		w.wantValues(p, "old", "new", "next")
+	})
+}
+
 // The second recovery finds a live bucket, and a disk that has already run on it.
 func TestSecondRecoveryStillAwaitsAMovedLog(t *testing.T) {
 	directed(t, func(w *world, a, b, c *machine) {
@@ -150,7 +163,7 @@ func TestSecondRecoveryStillAwaitsAMovedLog(t *testing.T) {
 func TestRecoveryAddsNoReplicaThatHasMovedAway(t *testing.T) {
 	for _, bucketAlone := range []bool{false, true} {
 		t.Run(fmt.Sprint("bucketAlone=", bucketAlone), func(t *testing.T) {
-			directed(t, func(w *world, a, b, c *machine) {
+			directed(t, func(w *world, a, _, c *machine) {
 				p := w.moveFromCrashedNode(a, c)
 				older := w.stores().clone()
 				w.stopNodes(a)
@@ -188,7 +201,7 @@ func TestRollbackAddsNoLogThatPredatesTheDatabase(t *testing.T) {
 
 // The node stops before it has looked at its logs.
 func TestRollbackAddsNoLogOfARemovedNode(t *testing.T) {
-	directed(t, func(w *world, a, b, c *machine) {
+	directed(t, func(w *world, a, _, c *machine) {
 		p := w.moveFromCrashedNode(a, c)
 		w.retry("the removal", func() error { return a.admin().RemoveNode(w.ctx, c.id) })
 		w.sleep(lease)
@@ -346,64 +359,6 @@ func TestMoveKeepsTheOnlyCopyOfALostUpload(t *testing.T) {
 			w.wantValues(p, "old", "middle", "new")
 		})
 	}
-}
-
-func TestMovedReplicaStaysUntilItsLeaderAnswers(t *testing.T) {
-	directed(t, func(w *world, a, _, c *machine) {
-		w.moveFromCrashedNode(a, c)
-		w.stopNodes(a)
-		w.startNodes(c)
-		w.sleep(time.Minute)
-		w.require(c.stores("old"), "the replica was deleted without an answer")
-		w.startNodes(a)
-		w.awaitEqual("the old replica", func() any { return c.glob("*-0*") }, "[]")
-	})
-}
-
-func TestMoveKeepsTheOnlyCopyOfAnUploadThatABackupLacks(t *testing.T) {
-	directed(t, func(w *world, a, b, c *machine) {
-		p := w.createOld(settings{}, a)
-		backup := w.firstRound(a)
-		w.produce(p, "middle")
-		w.uploadAll(p, 2)
-		w.must(a.reassign(p, c.id, a.id))
-		w.awaitInSync(p, a, c)
-		w.stopNodes(a)
-		w.produce(p, "new")
-		w.crashNodes(b, c)
-		w.bucket = memory.New()
-		w.applyRecover(recoverOn(c, backup))
-		w.own.setLost(false)
-		w.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: ".log", Sticky: true, Hold: w.ctx.Done()})
-		w.startNodes(w.machines...)
-		w.produce(p, "next")
-		w.rejected(c.reassign(p, c.id), "INVALID_REQUEST")
-		w.crashNodes(a)
-		w.bucket.Clear()
-		w.retry("the move", func() error { return c.reassign(p, c.id) })
-		w.sleep(time.Minute)
-		w.startNodes(a)
-		w.wantSetAside(a, "middle")
-	})
-}
-
-// The leader knows of no gap, but the recovery has yet to check the bucket.
-func TestMoveDuringARecoverySetsTheReplicaAside(t *testing.T) {
-	directed(t, func(w *world, a, b, c *machine) {
-		p := w.createOld(settings{}, a, c)
-		w.createOn("other", nil, b)
-		backup := w.firstRound(a)
-		w.stopNodes(w.machines...)
-		w.bucket = memory.New()
-		w.applyRecover(recoverOn(a, backup))
-		w.own.setLost(false)
-		w.startNodes(a, c) // the recovery awaits the third node's partitions
-		w.produce(p, "new")
-		w.awaitCopies("new", a, c)
-		a.allowEveryMove()
-		w.must(a.reassign(p, a.id))
-		w.wantSetAside(c, "new")
-	})
 }
 
 func TestNoReplicaLeavesBeforeTheBucketHasItsRecords(t *testing.T) {

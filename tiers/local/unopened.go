@@ -1,6 +1,7 @@
 package local
 
 import (
+	"path"
 	"strings"
 
 	"github.com/hashicorp/go-hclog"
@@ -33,4 +34,40 @@ func ReadCheckpoints(f fsys.FS, dataDir string) (c Checkpoints, _ error) {
 		c.Durable, err = d.readCheckpoint(recoveryPointFile)
 	}
 	return c, err
+}
+
+// Outline describes a log that is not open. It travels between nodes as JSON.
+type Outline struct {
+	Offsets   Range
+	Committed tiers.Offset // the checkpointed high watermark, or the end of Offsets without one
+	Lineage   tiers.Lineage
+}
+
+// Outline reads a history of a closed log in dir. It has no offsets if there is no segment.
+func (d *Disk) Outline(id tiers.PartitionID, dir string, gen tiers.HistoryGen) (o Outline, _ error) {
+	dir = genDir(dir, gen)
+	bases, err := basesFrom(d.fs, dir, tiers.NoOffset)
+	if isNotExist(err) || err == nil && len(bases) == 0 {
+		return o, nil
+	}
+	if err != nil {
+		return o, err
+	}
+	last := bases[len(bases)-1]
+	end, err := endOfFile(d.fs, path.Join(dir, fileName(last, logSuffix)), last)
+	if err != nil {
+		return o, err
+	}
+	epochs, err := fsys.ReadFile(d.fs, path.Join(dir, epochFile))
+	if err != nil && !isNotExist(err) {
+		return o, err
+	}
+	o.Lineage, _ = decodeEpochs(epochs) // the valid prefix of a corrupt file confirms fewer records
+	o.Offsets, o.Committed = Range{bases[0], end}, end
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if e := d.parts[id]; e != nil && e.high != tiers.NoOffset { // a journal may have the last of those records
+		o.Offsets, o.Committed = Range{max(bases[0], e.start), max(end, e.high)}, e.high
+	}
+	return o, nil
 }

@@ -36,8 +36,6 @@ type LogEnd struct {
 
 	State   LogState      `json:",omitempty"`
 	Lineage tiers.Lineage `json:",omitempty"` // known only if State is LogOpen
-	// Unreadable means that the replica cannot read some of its log from any tier. Releases up to 0.6.0 never set it.
-	Unreadable bool `json:",omitempty"`
 }
 
 // LogEnds has the replicas of one partition that have answered.

@@ -1,0 +1,126 @@
+package simulation
+
+// A replica that has moved away is deleted only once its leader has confirmed the records.
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
+	owner "github.com/strandline-io/strandline/tiers/partition"
+	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/remote/memory"
+)
+
+func TestMovedReplicaStaysUntilItsLeaderAnswers(t *testing.T) {
+	directed(t, func(w *world, a, _, c *machine) {
+		w.moveFromCrashedNode(a, c)
+		w.stopNodes(a)
+		w.startNodes(c)
+		w.sleep(time.Minute)
+		w.require(c.stores("old"), "the replica was deleted without an answer")
+		w.startNodes(a)
+		w.awaitEqual("the old replica", func() any { return c.glob("*-0*") }, "[]")
+	})
+}
+
+func TestMoveKeepsTheOnlyCopyOfAnUploadThatABackupLacks(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p := w.createOld(settings{}, a)
+		backup := w.firstRound(a)
+		w.produce(p, "middle")
+		w.uploadAll(p, 2)
+		w.must(a.reassign(p, c.id, a.id))
+		w.awaitInSync(p, a, c)
+		w.stopNodes(a)
+		w.produce(p, "new")
+		w.crashNodes(b, c)
+		w.bucket = memory.New()
+		w.applyRecover(recoverOn(c, backup))
+		w.own.setLost(false)
+		w.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: ".log", Sticky: true, Err: remote.ErrUnavailable})
+		w.startNodes(w.machines...)
+		w.produce(p, "next")
+		w.rejected(c.reassign(p, c.id), "INVALID_REQUEST")
+		w.crashNodes(a)
+		w.sleep(time.Minute) // until the repair that has read the records has failed
+		w.bucket.Clear()
+		w.retry("the move", func() error { return c.reassign(p, c.id) })
+		w.sleep(time.Minute)
+		w.startNodes(a)
+		w.wantSetAside(a, "middle")
+	})
+}
+
+// Nothing has read the lost segment, which lies beyond the first page of the leader's check.
+func TestMoveKeepsTheOnlyCopyOfAnUnnoticedLoss(t *testing.T) {
+	for _, lost := range []bool{false, true} {
+		t.Run(fmt.Sprint("lost=", lost), func(t *testing.T) {
+			directed(t, func(w *world, a, _, c *machine) {
+				p := w.createOld(settings{}, a)
+				for offset := tiers.Offset(1); offset < 55; offset++ {
+					w.produce(p, fmt.Sprint("value-", offset))
+					w.uploadAll(p, offset+1)
+				}
+				if lost {
+					w.loseUpload(52, p.row().Epoch)
+				}
+				w.must(a.reassign(p, c.id))
+				if lost {
+					w.wantSetAside(a, "value-52")
+				}
+				w.awaitEqual("the old replica", func() any { return a.glob("*-0*") }, "[]")
+			})
+		})
+	}
+}
+
+func TestMovedReplicaOutlastsTheDiskOfItsLeader(t *testing.T) {
+	directed(t, func(w *world, a, _, c *machine) {
+		p := w.createOn("t", settings{"min.insync.replicas": "1"}, a, c)
+		w.produce(p, "lost")
+		w.sleep(time.Minute) // for the checkpoint of the high watermark
+		w.crashNodes(c)
+		w.must(a.reassign(p, a.id))
+		w.awaitRow("the move", p, func(row control.Partition) bool { return len(row.Replicas) == 1 })
+		w.crashNodes(a)
+		w.wipeNodes(a)
+		w.startInTurn(0, 2)
+		w.require(c.stores("lost"), "the replica was deleted while the partition was offline")
+		w.stopNodes(c)
+		w.must(a.electIn("t"))
+		w.produce(p, "other")
+		w.startNodes(c)
+		w.wantSetAside(c, "lost")
+	})
+}
+
+func TestMovedReplicaWithAnUncommittedTailIsDeleted(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p := w.createOld(settings{}, a, b)
+		w.sleep(time.Minute)
+		heal := w.net.Cut(b.name, a.name)
+		checked(w.awaitLeader(p).Append(w.ctx, owner.AppendRequest{Batch: batchOf("uncommitted")}))(w)
+		w.sleep(time.Second)
+		w.crashNodes(a)
+		heal()
+		w.produce(p, "new")
+		w.must(b.reassign(p, b.id))
+		w.require(a.stores("uncommitted"), "the crash has removed the tail")
+		w.startNodes(a)
+		w.awaitEqual("the old replica", func() any { return a.glob("*-0*") }, "[]")
+	})
+}
+
+func TestMovedReplicaIsPurgedWithoutItsLeader(t *testing.T) {
+	directed(t, func(w *world, a, _, c *machine) {
+		w.moveFromCrashedNode(a, c)
+		w.must(a.broker().Purge(w.ctx, "t", broker.History{Gen: 1}))
+		w.stopNodes(a)
+		w.startNodes(c)
+		w.awaitEqual("the old replica", func() any { return c.glob("*-0*") }, "[]")
+	})
+}
