@@ -219,6 +219,30 @@ func TestInterruptedUploadKeepsItsAbortedTransactions(t *testing.T) {
 	})
 }
 
+// The records land after an election has given them up, and the only evidence is an epoch without records.
+func TestRecoveryServesNoUploadThatLandedAfterAnElection(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p := w.createOld(settings{}, a, b)
+		w.stopNodes(b)
+		w.produce(p, "discarded")
+		land := make(chan struct{})
+		w.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: ".log", Hold: land, Adrift: true})
+		w.must(a.configure(p, settings{"segment.ms": "1000"}))
+		w.sleep(lease)
+		w.crashNodes(a)
+		w.wipeNodes(a)
+		w.startInTurn(1)
+		w.must(b.electIn("t"))
+		w.sleep(2 * time.Minute)
+		close(land)
+		w.awaitEqual("the orphan", func() any { return len(w.bucket.Keys(remote.TopicsPrefix)) }, 3)
+		w.crashNodes(b, c)
+		w.dropDatabase()
+		w.recoverAndStartAll(b)
+		w.wantContinued(p, "old")
+	})
+}
+
 // An outage is no evidence that the upload has stored nothing.
 func TestLeaderWaitsForTheBucketBeforeItGivesUpAnUpload(t *testing.T) {
 	singleNode.eachInterruption(t, func(w *world, suffix string) {

@@ -200,6 +200,8 @@ func (u Uploads) standing(local LocalLog, tail tiers.RemoteSegment) Standing {
 		return Current // among several replicas, the election has chosen this log even if it differs
 	case local.End > local.Start && max(local.Epoch, local.Lineage.EpochFor(local.End-1)) > tail.Epochs.Last():
 		return Current // it has continued in a later epoch than the tail, and so discards the rest (R14)
+	case local.End > local.Start && local.Lineage.Last() > max(tail.CopierEpoch, tail.Epochs.Last()):
+		return Current // it has led without that upload, which has landed too late, and has not written since
 	}
 	return Behind
 }
