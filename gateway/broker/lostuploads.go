@@ -77,6 +77,9 @@ func (b *Broker) reopenOnReturned(ctx context.Context, s *slot, cause error) err
 	if len(ends) >= len(id.Replicas)-1 {
 		inSync = b.host.lostUploads[id.ID].InSync
 	}
+	if lost.Upload != b.host.lostUpload(id) { // it was interrupted, and an election has given up the absent disks
+		inSync = id.Replicas
+	}
 	moved, err := b.yieldToReturned(ctx, s, ends, inSync)
 	if err != nil {
 		return err

@@ -94,7 +94,7 @@ type formerReplica struct {
 	Log       local.Outline
 }
 
-// confirmLocally also answers for a deleted topic.
+// confirmLocally runs Owner.Confirm on this node, even if the topic is deleted.
 func (b *Broker) confirmLocally(ctx context.Context, r formerReplica) (partition.Confirmation, error) {
 	if e := b.Catalog().byID[r.Partition.Topic]; e != nil {
 		o, err := e.owner(r.Partition.Index)

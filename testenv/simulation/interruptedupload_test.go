@@ -221,25 +221,90 @@ func TestInterruptedUploadKeepsItsAbortedTransactions(t *testing.T) {
 
 // The records land after an election has given them up, and the only evidence is an epoch without records.
 func TestRecoveryServesNoUploadThatLandedAfterAnElection(t *testing.T) {
+	for _, earlier := range [][]string{nil, {"old"}} {
+		directed(t, func(w *world, a, b, c *machine) {
+			p := w.createOn("t", settings{"min.insync.replicas": "1"}, a, b)
+			for _, value := range earlier {
+				w.produce(p, value)
+				w.uploadAll(p, 1)
+			}
+			w.awaitInSync(p, a, b)
+			w.stopNodes(b)
+			w.produce(p, "discarded")
+			land := make(chan struct{})
+			w.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: ".log", Hold: land, Adrift: true})
+			w.must(a.configure(p, settings{"segment.ms": "1000"}))
+			w.sleep(lease)
+			w.crashNodes(a)
+			w.wipeNodes(a)
+			w.startInTurn(1)
+			w.must(b.electIn("t"))
+			w.sleep(2 * time.Minute)
+			close(land)
+			w.awaitEqual("the orphan", func() any { return len(w.bucket.Keys(remote.TopicsPrefix)) }, 2*len(earlier)+1)
+			w.crashNodes(b, c)
+			w.dropDatabase()
+			w.recoverAndStartAll(b)
+			w.wantContinued(p, earlier...)
+		})
+	}
+}
+
+// A leader epoch without records is no evidence against objects that were only missing.
+func TestRecoveryServesAnUploadThatAnEarlierOneMissed(t *testing.T) {
 	directed(t, func(w *world, a, b, c *machine) {
 		p := w.createOld(settings{}, a, b)
-		w.stopNodes(b)
-		w.produce(p, "discarded")
-		land := make(chan struct{})
-		w.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: ".log", Hold: land, Adrift: true})
-		w.must(a.configure(p, settings{"segment.ms": "1000"}))
-		w.sleep(lease)
-		w.crashNodes(a)
-		w.wipeNodes(a)
-		w.startInTurn(1)
-		w.must(b.electIn("t"))
-		w.sleep(2 * time.Minute)
-		close(land)
-		w.awaitEqual("the orphan", func() any { return len(w.bucket.Keys(remote.TopicsPrefix)) }, 3)
-		w.crashNodes(b, c)
+		w.produce(p, "uploaded")
+		w.uploadAll(p, 2)
+		w.crashNodes(a, b, c)
+		missing := map[string][]byte{}
+		for _, key := range w.bucket.Keys(remote.TopicsPrefix)[2:] {
+			missing[key], _ = w.bucket.Bytes(key)
+			w.must(w.bucket.Delete(w.ctx, key))
+		}
+		w.wipeNodes(a, b, c)
 		w.dropDatabase()
 		w.recoverAndStartAll(b)
-		w.wantContinued(p, "old")
+		w.wantValues(p, "old")
+		w.stopNodes(a, b, c)
+		for key, content := range missing {
+			checked(w.bucket.Put(w.ctx, key, remote.BytesBody(content), remote.PutOptions{}))(w)
+		}
+		w.dropDatabase()
+		w.recoverAndStartAll(b)
+		w.wantContinued(p, "old", "uploaded")
+	})
+}
+
+func TestReturningReplicaReplacesADamagedInterruptedUpload(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p := w.createOld(settings{"unclean.leader.election.enable": "true"}, a, b)
+		w.stopNodes(b)
+		w.produce(p, "stored")
+		w.holdUpload(".log", w.ctx.Done(), func() { w.must(a.configure(p, settings{"segment.ms": "1000"})) })
+		w.crashNodes(a, c)
+		w.bucket.Clear()
+		w.corruptObject(remote.TopicsPrefix, "stored")
+		w.startInTurn(1, 2)
+		w.equal(w.offer(p), []string(nil))
+		w.must(containing(checked(b.conditions())(w), "start all replicas"))
+		w.startInTurn(0)
+		w.must(b.admin().Reopen(w.ctx, "t", 0, false))
+		w.wantContinued(p, "old", "stored")
+	})
+}
+
+func TestRecoveryNamesAnInterruptedUploadThatItCannotRead(t *testing.T) {
+	singleNode.eachInterruption(t, func(w *world, suffix string) {
+		m := w.machines[0]
+		p := w.createOn("t", nil, m)
+		w.produce(p, "stored")
+		w.crashDuringUpload(p, suffix)
+		stem := strings.TrimSuffix(w.bucket.Keys(remote.TopicsPrefix)[0], ".log")
+		w.bucket.Add(memory.Fault{Ops: memory.OpRead, Key: stem, Sticky: true, Err: remote.ErrDenied})
+		plan := w.applyRecover(recoverOn(m, nil))
+		w.equal(plan.Action, "start")
+		w.must(containing(plan.Unknown, "t/0, offsets [0,1), unless a disk has them"))
 	})
 }
 

@@ -39,7 +39,7 @@ func ReadCheckpoints(f fsys.FS, dataDir string) (c Checkpoints, _ error) {
 // Outline describes a log that is not open. It travels between nodes as JSON.
 type Outline struct {
 	Offsets   Range
-	Committed tiers.Offset // the checkpointed high watermark, or the end of Offsets without one
+	Committed tiers.Offset // the checkpointed high watermark, or the end of Offsets without it or a lineage
 	Lineage   tiers.Lineage
 }
 
@@ -66,8 +66,9 @@ func (d *Disk) Outline(id tiers.PartitionID, dir string, gen tiers.HistoryGen) (
 	o.Offsets, o.Committed = Range{bases[0], end}, end
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if e := d.parts[id]; e != nil && e.high != tiers.NoOffset { // a journal may have the last of those records
-		o.Offsets, o.Committed = Range{max(bases[0], e.start), max(end, e.high)}, e.high
+	if e := d.parts[id]; e != nil && e.high != tiers.NoOffset && len(o.Lineage) > 0 {
+		o.Committed = e.high
+		o.Offsets = Range{max(bases[0], e.start), max(end, e.high)} // a journal may have the last records
 	}
 	return o, nil
 }

@@ -71,6 +71,8 @@ type continuationState struct {
 	Later bool `json:"later,omitempty"`
 	// Unproven is the log end at which checkClassicEnd could not decide. Later batches are copies of the bucket's.
 	Unproven tiers.Offset `json:"unproven,omitempty"`
+
+	GaveUp tiers.SegmentID `json:"gave_up,omitzero"` // plan.LocalLog.GaveUp
 }
 
 // DoubtLog makes a history in a partition's directory, which must not be open, compare its object-first records with

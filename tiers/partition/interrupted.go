@@ -48,12 +48,17 @@ func (s *state) finishUploads(o opening, rows []tiers.RemoteSegment) error {
 		switch {
 		case err == nil:
 			err = s.finishRow(o, finished)
-		case errors.Is(err, upload.ErrNotStored), s.isSafeInWAL(o, row):
+		case errors.Is(err, upload.ErrNotStored):
+			s.giveUpUpload(row)
+			continue
+		case s.isSafeInWAL(o, row):
 			continue
 		case errors.Is(err, upload.ErrGone):
 			s.log.Error("an interrupted upload with records that this disk lacks is damaged",
 				"base_offset", row.Base, "end_offset", row.End, "key", remote.SegmentKey(row), "err", err)
-			s.damagedUploadEnd = max(s.damagedUploadEnd, row.End)
+			if row.End > s.damagedUpload.End {
+				s.damagedUpload = LostUpload{End: row.End, Epoch: row.Epochs.Last()}
+			}
 			continue
 		}
 		if err != nil {
@@ -72,6 +77,21 @@ func (s *state) finishRow(o opening, row tiers.RemoteSegment) (err error) {
 	s.log.Warn("finished an interrupted upload, because this disk lacks its records",
 		"base_offset", row.Base, "end_offset", row.End, "segment_id", row.ID)
 	return s.catalog.Finish(row)
+}
+
+// giveUpUpload records that a classic leader in a cluster continues without an upload, whose request may still be on
+// its way. A later recovery would take that orphan for the end of the log.
+func (s *state) giveUpUpload(row tiers.RemoteSegment) {
+	if s.local == nil { // catchUp finds the upload again, once the log is open
+		return
+	}
+	if s.sealed() || s.id.alone() || row.End <= s.local.LogEnd() {
+		return
+	}
+	s.continued.GaveUp = row.ID
+	if err := s.local.SetContinuationCheckpoint(s.continued); err != nil { // a log on a full disk must open
+		s.log.Warn("failed to record that an interrupted upload was given up", "err", err)
+	}
 }
 
 // isSafeInWAL reports whether the WAL is proven to have the records of an upload, which is then not needed.

@@ -11,7 +11,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// LostUpload is the end of a classic log's uploads to a bucket that a backup has replaced.
+// LostUpload is the end of a classic log's uploads to a bucket that a backup has replaced, or that of a damaged
+// interrupted upload.
 type LostUpload struct {
 	End   tiers.Offset
 	Epoch tiers.LeaderEpoch // of the last record

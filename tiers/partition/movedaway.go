@@ -23,7 +23,7 @@ const (
 
 // Confirmation is a leader's answer about the log of a former replica. It travels between nodes as JSON.
 type Confirmation struct {
-	Next  tiers.Offset // the records below it are safe, expired or were never committed
+	Next  tiers.Offset // the records below it are safe, have expired, or follow Outline.Committed
 	Lacks bool         // the former replica may have the only copy of some others
 }
 

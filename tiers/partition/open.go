@@ -375,7 +375,10 @@ func (s *state) lead(o opening, uncompared bool) error {
 	if err := s.catchUp(o); err != nil {
 		return err
 	}
-	o.deps.Acknowledged = max(o.deps.Acknowledged, s.lostUploadEnd(o), s.damagedUploadEnd)
+	if s.damagedUpload.End > o.deps.LostUpload.End {
+		o.deps.LostUpload = s.damagedUpload
+	}
+	o.deps.Acknowledged = max(o.deps.Acknowledged, s.lostUploadEnd(o))
 	if err := s.verifyLocalSegments(o); err != nil {
 		return err
 	}
@@ -419,6 +422,7 @@ func (s *state) catchUp(o opening) error {
 	end := s.local.LogEnd()
 	own := plan.LocalLog{
 		Start: s.local.LogStart(), End: end, Lineage: s.local.Lineage(), Epoch: o.epoch, Alone: s.id.alone(),
+		GaveUp: s.continued.GaveUp,
 	}
 	if err := s.finishUploadsAfter(o, own); err != nil {
 		return err

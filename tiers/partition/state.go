@@ -66,9 +66,9 @@ type state struct {
 	continued continuationState
 	givenUp   []local.Range // the accepted losses in the local log when it opened
 
-	// damagedUploadEnd is the end of the interrupted uploads that an opening leader needs, and has found damaged. Only
-	// committed records are uploaded, so their offsets must not be assigned again.
-	damagedUploadEnd tiers.Offset
+	// damagedUpload is the last interrupted upload that an opening leader needs, and has found damaged. Only committed
+	// records are uploaded, so their offsets must not be assigned again.
+	damagedUpload LostUpload
 
 	// Followers only.
 	leaderHighWatermark tiers.Offset

@@ -166,6 +166,9 @@ type LocalLog struct {
 	// Epoch is the last leader epoch that the disk has recorded, also one without records, or NoEpoch.
 	Epoch tiers.LeaderEpoch
 	Alone bool // the partition has no other replica
+	// GaveUp is an interrupted upload that had stored nothing when this replica last needed it, or zero. An epoch without
+	// records discards no other upload, because a recovery may only have missed its objects.
+	GaveUp tiers.SegmentID
 }
 
 // Standing is the result of comparing a local log with the uploaded one.
@@ -200,8 +203,8 @@ func (u Uploads) standing(local LocalLog, tail tiers.RemoteSegment) Standing {
 		return Current // among several replicas, the election has chosen this log even if it differs
 	case local.End > local.Start && max(local.Epoch, local.Lineage.EpochFor(local.End-1)) > tail.Epochs.Last():
 		return Current // it has continued in a later epoch than the tail, and so discards the rest (R14)
-	case local.End > local.Start && local.Lineage.Last() > max(tail.CopierEpoch, tail.Epochs.Last()):
-		return Current // it has led without that upload, which has landed too late, and has not written since
+	case tail.ID == local.GaveUp && local.GaveUp != (tiers.SegmentID{}) && local.Lineage.Last() > tail.CopierEpoch:
+		return Current // the upload has landed after this replica began to lead without it
 	}
 	return Behind
 }

@@ -40,6 +40,7 @@ type extent struct {
 	served  []seal.Range // by the bucket
 	walEnd  tiers.Offset // of an object-first partition
 	walGaps []seal.Range // whose WAL objects are missing
+	unread  []string     // for Plan.Unknown
 }
 
 // without returns the parts of the ranges that none of the others covers, in order.
@@ -170,8 +171,8 @@ func (s *Survey) storedExtents(ctx context.Context, c Choice, commits *wal.Recov
 		}
 		return nil
 	})
-	for i := 0; err == nil && i < len(interrupted); i++ {
-		err = extents[interrupted[i].Partition].addInterrupted(ctx, s.sourceOf(c), interrupted[i])
+	for _, row := range interrupted {
+		extents[row.Partition].addInterrupted(ctx, s.sourceOf(c), row)
 	}
 	var all []extent
 	for e := range maps.Values(extents) {
@@ -183,15 +184,21 @@ func (s *Survey) storedExtents(ctx context.Context, c Choice, commits *wal.Recov
 }
 
 // addInterrupted counts an unfinished upload as its leader will, if its disk lacks the records.
-func (e *extent) addInterrupted(ctx context.Context, b remote.Bucket, row tiers.RemoteSegment) error {
+func (e *extent) addInterrupted(ctx context.Context, b remote.Bucket, row tiers.RemoteSegment) {
+	offsets := seal.Range{From: row.Base, End: row.End}
 	stored, intact, err := partition.CheckInterrupted(ctx, b, row)
+	if err != nil {
+		loss := Loss{Topic: e.topic, Partition: e.id.Index, Start: row.Base, End: row.End}
+		e.unread = append(e.unread, fmt.Sprintf("%s, unless a disk has them, because their interrupted upload cannot be "+
+			"read: %v", loss, err))
+		return
+	}
 	if stored {
-		e.known.End = max(e.known.End, row.End)
+		e.known.End = max(e.known.End, offsets.End)
 	}
 	if intact {
-		e.served = append(e.served, seal.Range{From: row.Base, End: row.End})
+		e.served = append(e.served, offsets)
 	}
-	return err
 }
 
 // segments returns those whose records are in the bucket.
@@ -230,7 +237,7 @@ func (s *Survey) countLosses(p *Plan, c Choice, extents []extent) (err error) {
 		}
 	}
 	for _, e := range extents {
-		classic = classic || e.classic
+		classic, p.Unknown = classic || e.classic, append(p.Unknown, e.unread...)
 		missing := without([]seal.Range{e.known}, e.served)
 		if !s.Shared {
 			missing = s.consultDisk(e, checkpoints, committed[e.id])

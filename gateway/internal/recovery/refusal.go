@@ -52,7 +52,7 @@ func (s *Survey) Refusal(c Choice) error {
 		return s.diverged(src.left, src)
 	case NodesMissRollback:
 		text = fmt.Sprintf("a node has started on the rolled-back database and bucket, and %s must also come online, "+
-			"or a recovery would reject their disks and any newer records on them. If no client has written since, you "+
+			"or a recovery would reject the newer records that any such node has. If no client has written since, you "+
 			"can restore both stores again, and run `strandline recover` before any node starts. Otherwise stop the "+
 			"producers, start all nodes, and follow `strandline status`. Start a node whose disk is lost last, with an "+
 			"empty data directory",
