@@ -310,14 +310,15 @@ func TestRecoveryNamesAnInterruptedUploadThatItCannotRead(t *testing.T) {
 
 // An outage is no evidence that the upload has stored nothing.
 func TestLeaderWaitsForTheBucketBeforeItGivesUpAnUpload(t *testing.T) {
-	singleNode.eachInterruption(t, func(w *world, suffix string) {
-		m := w.machines[0]
-		p := w.createOn("t", nil, m)
+	cluster.eachInterruption(t, func(w *world, suffix string) {
+		a := w.machines[0]
+		p := w.createOn("t", nil, a)
 		w.produce(p, "stored")
 		w.crashDuringUpload(p, suffix)
-		w.must(m.currentDisk().RemoveAll(m.glob("*-0")[0]))
+		w.wipeNodes(a)
 		w.bucket.Add(memory.Fault{Key: suffix, Sticky: true, Err: remote.ErrUnavailable})
-		w.startNodes(m)
+		w.startInTurn(0, 1, 2)
+		w.require(a.electIn("t") != nil, "the leader has opened without the bucket")
 		w.equal(w.offer(p), []string(nil))
 		w.bucket.Clear()
 		w.wantContinued(p, "stored")

@@ -207,10 +207,11 @@ func TestRollbackAddsNoLogOfARemovedNode(t *testing.T) {
 		w.sleep(lease)
 		older := w.stores().clone()
 		w.stopNodes(a)
+		w.sleep(time.Minute) // for the second node to notice the rollback
 		w.startNodes(c)
 		w.crashNodes(c)
 		w.restoreSharedStores(older)
-		w.startInTurn(2, 0, 1)
+		w.startInTurn(1, 2, 0)
 		w.equal(p.row().Replicas, []tiers.NodeID{1})
 	})
 }
