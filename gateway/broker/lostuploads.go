@@ -61,8 +61,9 @@ func (b *Broker) yieldToReturned(
 	return err == nil, err
 }
 
-// reopenOnReturned is yieldToReturned without an accepted loss. Every replica must then be open, and the holder must
-// have been in sync, because an unmounted volume may have later records. It returns cause if there is no holder.
+// reopenOnReturned is yieldToReturned without an accepted loss. Every replica must then be open, because an absent
+// disk may have later records. So may an unmounted volume, unless the holder was in sync when the bucket was lost. It
+// returns cause if there is no holder.
 func (b *Broker) reopenOnReturned(ctx context.Context, s *slot, cause error) error {
 	lost, ok := s.lostUpload()
 	if !ok {
@@ -73,14 +74,14 @@ func (b *Broker) reopenOnReturned(ctx context.Context, s *slot, cause error) err
 	if !ends.Reach(id.Replicas, lost.Upload.Epoch, lost.Upload.End) {
 		return cause
 	}
-	var inSync []tiers.NodeID
-	if len(ends) >= len(id.Replicas)-1 {
-		inSync = b.host.lostUploads[id.ID].InSync
+	holders := id.Replicas // nothing records which were in sync during an interrupted upload
+	if lost.Upload == b.host.lostUpload(id) {
+		holders = b.host.lostUploads[id.ID].InSync
 	}
-	if lost.Upload != b.host.lostUpload(id) { // it was interrupted, and an election has given up the absent disks
-		inSync = id.Replicas
+	if len(ends) < len(id.Replicas)-1 {
+		holders = nil
 	}
-	moved, err := b.yieldToReturned(ctx, s, ends, inSync)
+	moved, err := b.yieldToReturned(ctx, s, ends, holders)
 	if err != nil {
 		return err
 	}

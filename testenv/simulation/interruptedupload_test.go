@@ -4,11 +4,15 @@ package simulation
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
@@ -25,7 +29,7 @@ func (w *world) holdUpload(suffix string, release <-chan struct{}, begin func())
 // crashDuringUpload crashes all nodes once the first has stored the object of a partition with a suffix.
 func (w *world) crashDuringUpload(p *partition, suffix string) {
 	w.holdUpload(suffix, w.ctx.Done(), func() { w.must(w.machines[0].configure(p, settings{"segment.ms": "1000"})) })
-	w.crashNodes(w.machines...)
+	w.crashRunning()
 	w.bucket.Clear()
 }
 
@@ -86,9 +90,7 @@ func TestAutomaticElectionOfAShorterLogKeepsAnInterruptedUpload(t *testing.T) {
 		p := w.createOld(settings{"unclean.leader.election.enable": "true"}, a, b)
 		w.stopNodes(b)
 		w.produce(p, "stored")
-		w.holdUpload(suffix, w.ctx.Done(), func() { w.must(a.configure(p, settings{"segment.ms": "1000"})) })
-		w.crashNodes(a, c)
-		w.bucket.Clear()
+		w.crashDuringUpload(p, suffix)
 		w.startNodes(b, c)
 		w.wantContinued(p, "old", "stored")
 		w.startNodes(a)
@@ -202,6 +204,88 @@ func TestDamagedInterruptedUploadIsAReportedLoss(t *testing.T) {
 	})
 }
 
+func TestAcceptedLossKeepsTheIntactBatchesOfAnUpload(t *testing.T) {
+	values := []string{"first value", "second value", "third value"}
+	for i, lost := range values {
+		t.Run(lost, func(t *testing.T) {
+			directed(t, func(w *world, a, b, _ *machine) {
+				p := w.createOld(settings{}, a, b)
+				w.produce(p, values...)
+				w.crashDuringUpload(p, ".log")
+				w.corruptObject(remote.TopicsPrefix, lost)
+				w.wipeNodes(a, b)
+				w.startInTurn(0, 1, 2)
+				w.must(a.admin().Reopen(w.ctx, "t", 0, true))
+				w.produce(p, "next")
+				w.awaitInSync(p, a, b)
+				w.uploadAll(p, 5)
+				for _, m := range []*machine{a, b} {
+					w.elect(p, m)
+					w.wantRecords(p, atOffsets(0, "old"), atOffsets(1, values[:i]...),
+						atOffsets(int64(i+2), values[i+1:]...), atOffsets(4, "next"))
+				}
+			})
+		})
+	}
+}
+
+// The segment was compacted before its first upload, and so has no batch at some offsets.
+func TestSingleNodeSalvagesACompactedUpload(t *testing.T) {
+	singleNode.play(t, func(w *world) {
+		w.start()
+		m := w.machines[0]
+		p := w.createOn("t", settings{"cleanup.policy": "compact", "remote.storage.enable": "false"}, m)
+		for i, key := range []string{"a", "replaced", "b", "corrupt", "replaced"} {
+			w.connect(p).write(keyed(key, fmt.Sprint("value-", i)))
+		}
+		w.must(w.awaitLeader(p).Roll(w.ctx))
+		w.await("the compaction", func() bool { return m.compact(p) == nil && !m.stores("value-1") })
+		w.holdUpload(".log", w.ctx.Done(), func() { w.must(m.configure(p, settings{"remote.storage.enable": "true"})) })
+		w.crashNodes(m)
+		w.bucket.Clear()
+		w.corruptObject(remote.TopicsPrefix, "value-3")
+		w.must(m.currentDisk().RemoveAll(m.glob("*-0")[0]))
+		w.startNodes(m)
+		w.must(m.admin().Reopen(w.ctx, "t", 0, true))
+		w.connect(p).write(keyed("next", "next"))
+		w.equal(w.committedKeys("t"), map[tiers.Offset]string{0: "a", 2: "b", 4: "replaced", 5: "next"})
+	})
+}
+
+// The abort marker is the corrupt batch, and the same producer commits its next transaction.
+func TestSalvagedUploadServesNoAbortedRecord(t *testing.T) {
+	for _, markerIsLast := range []bool{false, true} {
+		t.Run(fmt.Sprint("markerIsLast=", markerIsLast), func(t *testing.T) {
+			directed(t, func(w *world, a, _, _ *machine) {
+				p := w.createOld(settings{}, a)
+				producer := w.patientProducer()
+				transact := func(commit bool) {
+					producer.begin(commit, p)
+					w.must(producer.end(commit))
+					w.sleep(time.Second) // for the marker
+				}
+				transact(false)
+				next := w.awaitLeader(p).View().LogEnd
+				if !markerIsLast {
+					transact(true)
+				}
+				w.crashDuringUpload(p, ".log")
+				key := w.bucket.Keys(remote.TopicsPrefix)[2]
+				content, _ := w.bucket.Bytes(key)
+				w.must(w.bucket.FlipBit(key, checked(batch.Parse(content))(w).Size()+batch.HeaderSize))
+				w.wipeNodes(a)
+				w.startInTurn(0, 1, 2)
+				w.must(a.admin().Reopen(w.ctx, "t", 0, true))
+				if markerIsLast {
+					transact(true)
+				}
+				committed := slices.Sorted(maps.Keys(w.committedKeys("t")))
+				w.require(len(committed) == 2 && committed[1] >= next, "the committed offsets are %v", committed)
+			})
+		})
+	}
+}
+
 func TestInterruptedUploadKeepsItsAbortedTransactions(t *testing.T) {
 	cluster.eachInterruption(t, func(w *world, suffix string) {
 		a := w.machines[0]
@@ -276,21 +360,25 @@ func TestRecoveryServesAnUploadThatAnEarlierOneMissed(t *testing.T) {
 	})
 }
 
-func TestReturningReplicaReplacesADamagedInterruptedUpload(t *testing.T) {
+func TestReturningReplicasReplaceADamagedInterruptedUpload(t *testing.T) {
 	directed(t, func(w *world, a, b, c *machine) {
-		p := w.createOld(settings{"unclean.leader.election.enable": "true"}, a, b)
+		p := w.createOld(settings{"unclean.leader.election.enable": "true"}, a, b, c)
 		w.stopNodes(b)
 		w.produce(p, "stored")
 		w.holdUpload(".log", w.ctx.Done(), func() { w.must(a.configure(p, settings{"segment.ms": "1000"})) })
-		w.crashNodes(a, c)
+		w.stopNodes(c)
+		w.produce(p, "later")
+		w.crashNodes(a)
 		w.bucket.Clear()
 		w.corruptObject(remote.TopicsPrefix, "stored")
-		w.startInTurn(1, 2)
+		w.startInTurn(1)
 		w.equal(w.offer(p), []string(nil))
 		w.must(containing(checked(b.conditions())(w), "start all replicas"))
+		w.startInTurn(2)
+		w.rejected(b.admin().Reopen(w.ctx, "t", 0, false), absentDiskRefusal)
 		w.startInTurn(0)
 		w.must(b.admin().Reopen(w.ctx, "t", 0, false))
-		w.wantContinued(p, "old", "stored")
+		w.wantContinued(p, "old", "stored", "later")
 	})
 }
 
@@ -325,20 +413,77 @@ func TestLeaderWaitsForTheBucketBeforeItGivesUpAnUpload(t *testing.T) {
 	})
 }
 
-// The leader has evicted the segment since the copy of the database, in which the upload is unfinished.
+// rollBackIntoUpload restores the stores of a moment during the upload of "stored", which the disk has evicted since.
+// The followers stop before that.
+func (w *world) rollBackIntoUpload(m *machine, suffix string, followers ...*machine) *partition {
+	p := w.createOld(settings{}, append([]*machine{m}, followers...)...)
+	w.produce(p, "stored")
+	release := make(chan struct{})
+	w.holdUpload(suffix, release, func() { w.must(m.configure(p, settings{"segment.ms": "1000"})) })
+	older := w.stores().clone()
+	w.stopNodes(followers...)
+	close(release)
+	w.must(m.configure(p, settings{"local.retention.ms": "1"}))
+	w.await("the eviction", func() bool { return !m.stores("stored") })
+	w.restoreSharedStores(older)
+	return p
+}
+
 func TestRollbackKeepsAnUploadThatWasUnfinished(t *testing.T) {
-	directed(t, func(w *world, a, _, _ *machine) {
-		p := w.createOn("t", nil, a)
-		w.produce(p, "stored")
-		release := make(chan struct{})
-		w.holdUpload(".meta", release, func() { w.must(a.configure(p, settings{"segment.ms": "1000"})) })
-		older := w.stores().clone()
-		close(release)
-		w.must(a.configure(p, settings{"local.retention.ms": "1"}))
-		w.await("the eviction", func() bool { return !a.stores("stored") })
-		w.restoreSharedStores(older)
+	cluster.eachInterruption(t, func(w *world, suffix string) {
+		p := w.rollBackIntoUpload(w.machines[0], suffix)
 		w.startInTurn(0, 1, 2)
-		w.wantContinued(p, "stored")
+		w.wantContinued(p, "old", "stored")
+	})
+}
+
+func TestDamagedUploadInsideALogStaysUntilItsOffsetsAreGivenUp(t *testing.T) {
+	for name, giveUp := range map[string]func(w *world, p *partition){
+		"accepted": (*world).acceptDamage,
+		"trimmed":  func(w *world, p *partition) { checked(w.awaitLeader(p).DeleteRecords(w.ctx, 2))(w) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			directed(t, func(w *world, a, _, _ *machine) {
+				p := w.rollBackIntoUpload(a, ".log")
+				key := w.bucket.Keys(remote.TopicsPrefix)[2]
+				w.corruptObject(key, "stored")
+				w.startInTurn(0, 1, 2)
+				w.produce(p, "next")
+				w.sleep(5 * time.Minute)
+				w.equal(w.bucket.Keys(key), []string{key})
+				giveUp(w, p)
+				w.awaitEqual("the damaged upload", func() any { return w.bucket.Keys(key) }, "[]")
+			})
+		})
+	}
+}
+
+func TestVerifyReplacesADamagedUploadInsideALog(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p := w.rollBackIntoUpload(a, ".log", b)
+		key := w.bucket.Keys(remote.TopicsPrefix)[2]
+		w.corruptObject(key, "stored")
+		w.startInTurn(0, 1, 2)
+		w.equal(w.leaderOf(p).name, a.name)
+		checked(w.awaitLeader(p).Verify(w.ctx, 0, false))(w)
+		w.wantContinued(p, "old", "stored")
+		w.equal(w.bucket.Keys(key), []string(nil))
+	})
+}
+
+func TestInterruptedUploadOfACompactedTopicIsFinished(t *testing.T) {
+	cluster.eachInterruption(t, func(w *world, suffix string) {
+		a := w.machines[0]
+		p := w.createOn("t", settings{"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0"}, a)
+		w.connect(p).write(keyed("replaced", "old"))
+		w.uploadAll(p, 1)
+		w.connect(p).write(keyed("replaced", "stored"), keyed("kept", "stored"))
+		w.crashDuringUpload(p, suffix)
+		w.wipeNodes(a)
+		w.startInTurn(0, 1, 2)
+		w.must(a.electIn("t"))
+		w.connect(p).write(keyed("next", "next"))
+		w.awaitEqual("the compacted log", func() any { return w.committedKeys("t") }, "map[1:replaced 2:kept 3:next]")
 	})
 }
 

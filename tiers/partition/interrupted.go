@@ -10,6 +10,7 @@ import (
 
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/internal/upload"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/plan"
@@ -34,9 +35,19 @@ func (s *state) finishUploadsWithin(o opening, keep bool) error {
 	for _, d := range s.damage.Lost() {
 		lacking = append(lacking, plan.Range{From: d.From, End: d.To})
 	}
+	return s.finishUploads(o, s.interruptedIn(lacking))
+}
+
+func (s *state) interruptedIn(lacking []plan.Range) []tiers.RemoteSegment {
 	a := s.authority()
-	log := a.Between(max(a.Start, s.id.LogStart), a.End)
-	return s.finishUploads(o, plan.InterruptedIn(s.index(), log, lacking))
+	return plan.InterruptedIn(s.index(), a.Between(max(a.Start, s.id.LogStart), a.End), lacking)
+}
+
+// releaseDamagedUploads resumes the deletion of those whose offsets are in finished segments, or have expired.
+func (s *state) releaseDamagedUploads() {
+	if s.catalog.Spares() {
+		s.catalog.SpareOnly(s.interruptedIn([]plan.Range{{End: noLimit}}))
+	}
 }
 
 func (s *state) finishUploads(o opening, rows []tiers.RemoteSegment) error {
@@ -54,11 +65,7 @@ func (s *state) finishUploads(o opening, rows []tiers.RemoteSegment) error {
 		case s.isSafeInWAL(o, row):
 			continue
 		case errors.Is(err, upload.ErrGone):
-			s.log.Error("an interrupted upload with records that this disk lacks is damaged",
-				"base_offset", row.Base, "end_offset", row.End, "key", remote.SegmentKey(row), "err", err)
-			if row.End > s.damagedUpload.End {
-				s.damagedUpload = LostUpload{End: row.End, Epoch: row.Epochs.Last()}
-			}
+			s.noteDamagedUpload(o, row, err)
 			continue
 		}
 		if err != nil {
@@ -67,6 +74,50 @@ func (s *state) finishUploads(o opening, rows []tiers.RemoteSegment) error {
 		}
 	}
 	return nil
+}
+
+// noteDamagedUpload keeps the offsets of an upload, and its objects, which may be the last copy of some batches.
+func (s *state) noteDamagedUpload(o opening, row tiers.RemoteSegment, cause error) {
+	s.log.Error("an interrupted upload with records that this disk lacks is damaged",
+		"base_offset", row.Base, "end_offset", row.End, "key", remote.SegmentKey(row), "err", cause)
+	if row.End > s.damagedUpload.End {
+		s.damagedUpload = row
+	}
+	if !o.deps.AcceptLoss {
+		s.catalog.Spare(row.ID)
+	}
+}
+
+// salvageUpload continues a classic log with the intact batches of its damaged upload, and gives up the offsets between
+// them. The operator must have accepted the loss.
+func (s *state) salvageUpload(o opening) error {
+	row, end := s.damagedUpload, s.local.LogEnd()
+	if end < row.Base || end >= row.End || s.lostUploadEnd(o) != row.End ||
+		remoteindex.Agree(s.local.Lineage(), row.Epochs, row.Base, end) < end {
+		return nil
+	}
+	lostEnd := row.Base // other offsets without a batch were compacted away
+	keep := func(h batch.Header, records []byte) error {
+		if h.BaseOffset < s.local.LogEnd() {
+			return nil
+		}
+		if lostEnd > s.local.LogEnd() {
+			if err := s.extendOverLoss(o, row.Epochs, lostEnd, s.appendGapWithMarkers); err != nil {
+				return err
+			}
+		}
+		for _, removed := range upload.SplitGap(row.Epochs, s.local.LogEnd(), h.BaseOffset) {
+			if err := s.appendStamped(removed.Batch()); err != nil {
+				return err
+			}
+		}
+		batch.Stamp(records, h.BaseOffset, row.Epochs.EpochFor(h.BaseOffset)) // no checksum covers the epoch
+		return s.appendStamped(records)
+	}
+	return upload.Salvage(o.ctx, o.deps.Cache.Bucket(), row, keep, func(lost local.Range) error {
+		lostEnd = lost.To
+		return nil
+	})
 }
 
 func (s *state) finishRow(o opening, row tiers.RemoteSegment) (err error) {

@@ -23,7 +23,13 @@ const copyBytes = 4 << 20
 
 // giveUpTail continues a classic log up to end, although it has lost the records below.
 func (s *state) giveUpTail(o opening, end tiers.Offset) (err error) {
+	if err := s.salvageUpload(o); err != nil {
+		return err
+	}
 	lost := local.Range{From: s.local.LogEnd(), To: end}
+	if lost.From >= lost.To {
+		return s.local.Sync()
+	}
 	if known := s.lostLineage(o); known != nil {
 		return s.extendOverLoss(o, known, end, func(gap upload.Gap) error {
 			if gap.End == end { // the transactions that are open may still continue

@@ -376,7 +376,7 @@ func (s *state) lead(o opening, uncompared bool) error {
 		return err
 	}
 	if s.damagedUpload.End > o.deps.LostUpload.End {
-		o.deps.LostUpload = s.damagedUpload
+		o.deps.LostUpload = LostUpload{End: s.damagedUpload.End, Epoch: s.damagedUpload.Epochs.Last()}
 	}
 	o.deps.Acknowledged = max(o.deps.Acknowledged, s.lostUploadEnd(o))
 	if err := s.verifyLocalSegments(o); err != nil {

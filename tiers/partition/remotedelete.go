@@ -68,6 +68,7 @@ func (rd *remoteDeleter) findObsolete(s *state) {
 		return
 	}
 	rd.seen = key
+	s.releaseDamagedUploads()
 	if s.sealed() {
 		s.wal.diverged.Set(s.metrics.DivergedSegments, int64(len(s.bucketTiers().Diverged())))
 	}

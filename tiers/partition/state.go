@@ -68,7 +68,7 @@ type state struct {
 
 	// damagedUpload is the last interrupted upload that an opening leader needs, and has found damaged. Only committed
 	// records are uploaded, so their offsets must not be assigned again.
-	damagedUpload LostUpload
+	damagedUpload tiers.RemoteSegment
 
 	// Followers only.
 	leaderHighWatermark tiers.Offset

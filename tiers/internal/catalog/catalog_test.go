@@ -206,3 +206,17 @@ func TestFailedMarkOfADerivedDeletionCanBeCanceled(t *testing.T) {
 		t.Fatal("the deletion was not canceled")
 	}
 }
+
+func TestOnlyAnErasureDeletesASparedUpload(t *testing.T) {
+	r, upload := newRig(t), segment(1, 0)
+	r.db.set(upload, tiers.CopyStarted)
+	r.Condemn(upload, ReasonBelow)
+	r.Spare(upload.ID)
+	if r.mark() {
+		t.Fatal("the deletion of a spared upload has begun")
+	}
+	r.CondemnNow(upload, ReasonErased)
+	if !r.mark() {
+		t.Fatal("an erased upload is still spared")
+	}
+}

@@ -72,6 +72,7 @@ type deletions struct {
 	alone    jobs.Backoff  // of deletions that are retried individually
 	delay    time.Duration // between marking a readable segment and deleting its objects
 	advances []startAdvance
+	spared   []tiers.SegmentID // see Spare
 }
 
 // startAdvance records why the log start moved to an offset.
@@ -125,6 +126,20 @@ func (c *Catalog) CondemnNow(row tiers.RemoteSegment, reason string) {
 		c.byID[row.ID].Expired, c.dirty = time.Time{}, true
 	}
 	c.byID[row.ID].erased = true
+}
+
+// Spare postpones the deletion of an earlier owner's upload, until SpareOnly omits it or CondemnNow names it.
+func (c *Catalog) Spare(id tiers.SegmentID) { c.spared = append(c.spared, id) }
+
+// Spares reports whether a deletion is postponed.
+func (c *Catalog) Spares() bool { return len(c.spared) > 0 }
+
+// SpareOnly resumes the postponed deletions of all other segments.
+func (c *Catalog) SpareOnly(rows []tiers.RemoteSegment) {
+	c.spared = slices.DeleteFunc(c.spared, func(id tiers.SegmentID) bool {
+		return !slices.ContainsFunc(rows, func(row tiers.RemoteSegment) bool { return row.ID == id })
+	})
+	c.dirty = true
 }
 
 // Doomed is a segment that the current rows and settings make obsolete.

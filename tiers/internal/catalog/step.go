@@ -50,6 +50,9 @@ func (c *Catalog) NextStep(now time.Time, graceEnd func(*Obsolete) time.Time) (s
 		if d.Phase != Marked && !c.Settled() {
 			continue // a write would delay the reload
 		}
+		if !d.erased && slices.Contains(c.spared, d.Row.ID) {
+			continue
+		}
 		rank, most := int(Emptied-d.Phase), StepSegments
 		if d.alone {
 			rank, most = int(Emptied)+d.Failures, deleteSingly

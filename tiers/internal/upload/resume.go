@@ -14,6 +14,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/internal/fault"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/scanner"
 )
 
 const opResume = "finish interrupted upload"
@@ -80,4 +81,21 @@ func ScanStored(
 		return nil, ErrGone
 	}
 	return m, nil
+}
+
+// Salvage is local.Salvage for the records of an interrupted upload. It does nothing if their object is missing.
+func Salvage(
+	ctx context.Context, bucket remote.Bucket, row tiers.RemoteSegment,
+	valid func(batch.Header, []byte) error, lost func(local.Range) error,
+) error {
+	object, err := bucket.Stat(ctx, remote.SegmentKey(row))
+	if errors.Is(err, remote.ErrNotFound) {
+		return nil
+	}
+	if err != nil {
+		return tiers.E(fault.ReadKind(err), opResume, remote.SegmentKey(row), "%w", err)
+	}
+	row.Size = object.Size
+	offsets := local.Range{From: row.Base, To: row.End}
+	return local.Salvage(scanner.New(ctx, bucket, row, nil), row.Size, offsets, valid, lost)
 }
