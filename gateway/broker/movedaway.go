@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -46,13 +47,17 @@ func (h *host) tryRemoveReplica(s *slot) error {
 	if err != nil {
 		return err
 	}
+	setAside := func(create func(dir string) error) error { return h.setAsideWith(id, create) }
 	message := "deleted the local replica of a partition that was reassigned to other nodes"
 	if needed {
 		message = "set aside the local replica of a reassigned partition, because it may have the last copy of records"
-		err := h.setAsideWith(id, func(aside string) error { return h.o.FS.Rename(dir, aside) })
+		err := setAside(func(aside string) error { return h.o.FS.Rename(dir, aside) })
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
+	}
+	if err := local.KeepSaved(h.o.FS, dir, s.identity.Gen, setAside); err != nil { // no leader can confirm them
+		return err
 	}
 	if err := errors.Join(h.o.FS.RemoveAll(dir), h.o.Disk.Forget(id)); err != nil {
 		return err
@@ -62,15 +67,22 @@ func (h *host) tryRemoveReplica(s *slot) error {
 	return nil
 }
 
-// mayBeLastCopy fails until the leader has answered, which one of release 0.6.0 never does. A log from before a purge
-// has no records of the current history, and needs no answer.
+// mayBeLastCopy fails until the leader has answered, which one of release 0.6.0 never does. A log of another history
+// needs no answer, and is kept if it would be kept on a node that is still a replica.
 func (h *host) mayBeLastCopy(ctx context.Context, id partition.Identity, dir string) (bool, error) {
 	if id.Seal.Sealed() && (h.o.recovering() || partition.MayBeBeyondWAL(h.o.FS, dir, id.Gen)) {
 		return true, nil
 	}
+	repeated, err := h.repeatedPurge(ctx, id)
+	if err != nil {
+		return false, err
+	}
+	if other, err := local.IsOtherHistory(h.o.FS, dir, id.Gen, id.FirstEpoch, repeated); other || err != nil {
+		return true, nil //nolint:nilerr // an unreadable log is set aside, where the status shows it
+	}
 	log, err := h.o.Disk.Outline(id.ID, dir, id.Gen)
 	if err != nil {
-		return true, nil //nolint:nilerr // an unreadable log is set aside, where the status shows it
+		return true, nil //nolint:nilerr // as above
 	}
 	for log.Offsets.From < log.Offsets.To {
 		if id.Leader == noLeader {
@@ -82,9 +94,18 @@ func (h *host) mayBeLastCopy(ctx context.Context, id partition.Identity, dir str
 		if err != nil || answer.Lacks {
 			return answer.Lacks, err
 		}
-		log.Offsets.From = answer.Next
+		log.Offsets.From, log.Batches = answer.Next, nil
 	}
 	return false, nil
+}
+
+// repeatedPurge reports whether a partition's history has begun with a purge that a node has repeated.
+func (h *host) repeatedPurge(ctx context.Context, id partition.Identity) (bool, error) {
+	documents := h.documents()
+	if documents == nil || id.Gen == 1 {
+		return false, nil
+	}
+	return cluster.RepeatedPurge(ctx, documents, id.ID, id.Gen)
 }
 
 // formerReplica is the request of broker.confirm-replica.

@@ -11,7 +11,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/strandline-io/strandline/gateway/control"
-	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/internal/trash"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -280,11 +279,7 @@ func (h *host) deps(id partition.Identity) partition.Deps {
 		d.Rollbacks.Unskipped = m.Unskipped()
 		d.Rollbacks.Returned = m.Returned()
 		d.InSync = func() bool { return h.inSync(id.ID) }
-		if documents := h.documents(); documents != nil {
-			d.RepeatedPurge = func(ctx context.Context) (bool, error) {
-				return cluster.RepeatedPurge(ctx, documents, id.ID, id.Gen)
-			}
-		}
+		d.RepeatedPurge = func(ctx context.Context) (bool, error) { return h.repeatedPurge(ctx, id) }
 	}
 	return d
 }

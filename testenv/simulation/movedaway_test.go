@@ -10,6 +10,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/fsys"
 	owner "github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
@@ -84,8 +85,7 @@ func TestMovedReplicaOutlastsTheDiskOfItsLeader(t *testing.T) {
 		w.produce(p, "lost")
 		w.sleep(time.Minute) // for the checkpoint of the high watermark
 		w.crashNodes(c)
-		w.must(a.reassign(p, a.id))
-		w.awaitRow("the move", p, func(row control.Partition) bool { return len(row.Replicas) == 1 })
+		w.keepOnly(p, a)
 		w.crashNodes(a)
 		w.wipeNodes(a)
 		w.startInTurn(0, 2)
@@ -123,4 +123,96 @@ func TestMovedReplicaIsPurgedWithoutItsLeader(t *testing.T) {
 		w.startNodes(c)
 		w.awaitEqual("the old replica", func() any { return c.glob("*-0*") }, "[]")
 	})
+}
+
+func TestMovedReplicaOfAReusedEpochIsSetAside(t *testing.T) {
+	for _, evicted := range []bool{false, true} {
+		t.Run(fmt.Sprint("evicted=", evicted), func(t *testing.T) {
+			directed(t, func(w *world, late, b, c *machine) {
+				p := w.reuseEpoch(late, b, c, "continued")
+				leader := w.leaderOf(p)
+				w.keepOnly(p, leader)
+				if evicted {
+					w.uploadAll(p, 2)
+					w.must(leader.configure(p, settings{"local.retention.ms": "1"}))
+					w.awaitEqual("the eviction", func() any { return leader.localStart(p) }, 2)
+				}
+				w.startNodes(late)
+				w.requireNoCertainRollback(late)
+				w.wantSetAside(late, "discarded")
+			})
+		})
+	}
+}
+
+// The elections since the rollback hide that the log has a later epoch than the restored database had.
+func TestMovedReplicaOfALostPurgeIsSetAside(t *testing.T) {
+	for _, purgedAgain := range []bool{false, true} {
+		t.Run(fmt.Sprint("purgedAgain=", purgedAgain), func(t *testing.T) {
+			directed(t, func(w *world, late, b, c *machine) {
+				p := w.createOld(settings{}, b, c, late)
+				older, revert := w.stores().clone(), w.saveWitness(late)
+				w.must(b.broker().Purge(w.ctx, "t", broker.History{Gen: 1}))
+				w.produce(p, "after the purge")
+				w.awaitCopies("after the purge", late)
+				epoch := p.row().Epoch
+				w.rollBackAllBut(late, older)
+				revert()
+				w.startNodes(b, c)
+				w.awaitInSync(p, b, c)
+				w.electUpTo(p, epoch+10, b, c)
+				if purgedAgain {
+					w.must(b.broker().Purge(w.ctx, "t", broker.History{Gen: 1}))
+				}
+				w.keepOnly(p, b, c)
+				w.startNodes(late)
+				w.requireNoCertainRollback(late)
+				w.wantSetAside(late, "after the purge")
+			})
+		})
+	}
+}
+
+// keepOnly removes the other replicas of a partition, which may be down.
+func (w *world) keepOnly(p *partition, keep ...*machine) {
+	var ids []int32
+	for _, m := range keep {
+		ids = append(ids, m.id)
+	}
+	w.must(keep[0].reassign(p, ids...))
+	w.awaitRow("the move", p, func(row control.Partition) bool { return len(row.Replicas) == len(keep) })
+}
+
+func TestMovedReplicaWaitsForAccessToTheBucket(t *testing.T) {
+	for _, refusal := range []error{remote.ErrDenied, remote.ErrNoBucket, remote.ErrUnavailable} {
+		directed(t, func(w *world, a, _, c *machine) {
+			p := w.createOld(settings{}, a)
+			w.must(a.reassign(p, c.id, a.id))
+			w.awaitInSync(p, a, c)
+			w.bucket.Add(memory.Fault{Ops: memory.OpRead, Key: remote.TopicsPrefix, Sticky: true, Err: refusal})
+			w.keepOnly(p, c)
+			w.sleep(time.Minute)
+			w.require(a.stores("old"), "the replica was deleted without an answer")
+			w.bucket.Clear()
+			w.awaitEqual("the old replica", func() any { return a.glob("*-0*") }, "[]")
+		})
+	}
+}
+
+func TestMoveKeepsTheFilesThatAReplicaHasSaved(t *testing.T) {
+	for _, suffix := range []string{".truncated.stray", ".log.damaged"} {
+		t.Run(suffix, func(t *testing.T) {
+			directed(t, func(w *world, a, b, _ *machine) {
+				p := w.createOld(settings{}, a, b)
+				name := b.glob("*-0")[0] + "/h1/00000000000000000000" + suffix
+				w.must(fsys.WriteFileAtomic(b.currentDisk(), name, []byte("saved"), 0o600))
+				w.keepOnly(p, a)
+				w.awaitEqual("the old replica", func() any { return b.glob("*-0") }, "[]")
+				w.crashNodes(b)
+				w.startNodes(b)
+				w.require(!b.stores("old"), "the confirmed records were kept too")
+				w.wantSetAside(b, "saved")
+			})
+		})
+	}
 }

@@ -44,10 +44,14 @@ func (w *world) purgeOn(configs settings, replicas ...*machine) (*partition, sto
 // restoreSharedStores crashes all nodes, and rolls back the database and the bucket.
 func (w *world) restoreSharedStores(older stores) {
 	w.sleep(15 * time.Second) // for the disks to record all starts
-	w.crashNodes(slices.DeleteFunc(slices.Clone(w.machines), func(m *machine) bool { return m.running() == nil })...)
+	w.crashRunning()
 	w.sleep(lease)
 	w.bucket = older.bucket
 	w.restoreDatabase(older.database)
+}
+
+func (w *world) crashRunning() {
+	w.crashNodes(slices.DeleteFunc(slices.Clone(w.machines), func(m *machine) bool { return m.running() == nil })...)
 }
 
 func TestTakeOverRepeatsAPurgeAfterAnotherNodeHasStarted(t *testing.T) {

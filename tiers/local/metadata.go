@@ -89,7 +89,10 @@ func (p *opening) claimDir() error {
 		case derr != nil:
 			o.Log.Warn("partition metadata is corrupt; rewriting it", "file", name, "err", derr)
 		case have.topic == want.topic && have.gen == want.gen && have.index == want.index:
-			other, err := p.ofOtherPurge(have)
+			if o.SetAside == nil {
+				return nil
+			}
+			other, err := have.ofOtherPurge(o.FS, o.Dir, o.FirstEpoch, p.repeatedPurge)
 			if err != nil || !other {
 				return err
 			}
@@ -139,17 +142,20 @@ func (p *opening) yieldLater(gen tiers.HistoryGen) error {
 		"copy of its records, and the purged ones return")
 }
 
-// ofOtherPurge reports whether a log has the current generation from a purge that the control database has lost.
-func (p *opening) ofOtherPurge(m metadata) (bool, error) {
-	if p.o.SetAside == nil || m.first == 0 || m.first == p.o.FirstEpoch {
+// ofOtherPurge reports whether a log has the current generation from a purge that the control database has lost. first
+// and repeatedPurge are as in Options.
+func (m metadata) ofOtherPurge(
+	files fsys.FS, dir string, first tiers.LeaderEpoch, repeatedPurge func() (bool, error),
+) (bool, error) {
+	if m.first == 0 || m.first == first {
 		return false, nil
 	}
 	// A repeated purge has its epoch from a disk. Otherwise a rebuild may only have estimated it.
-	if repeated, err := p.repeatedPurge(); repeated || err != nil || m.first > p.o.FirstEpoch {
+	if repeated, err := repeatedPurge(); repeated || err != nil || m.first > first {
 		return repeated, err
 	}
-	last, err := lastEpoch(p.o.FS, p.dir)
-	return last < p.o.FirstEpoch, err
+	last, err := lastEpoch(files, genDir(dir, m.gen))
+	return last < first, err
 }
 
 func (p *opening) repeatedPurge() (bool, error) {
@@ -157,6 +163,25 @@ func (p *opening) repeatedPurge() (bool, error) {
 		return false, nil
 	}
 	return p.o.RepeatedPurge()
+}
+
+// IsOtherHistory reports whether Open would pass a directory to Options.SetAside, given the Gen, FirstEpoch and
+// RepeatedPurge of those options. It changes nothing.
+func IsOtherHistory(
+	files fsys.FS, dir string, gen tiers.HistoryGen, first tiers.LeaderEpoch, repeated bool,
+) (bool, error) {
+	newest, _, err := Newest(files, dir)
+	if err != nil || newest == 0 || newest > gen {
+		return newest > gen, err
+	}
+	b, err := fsys.ReadFile(files, path.Join(dir, metadataFile))
+	if err != nil && !isNotExist(err) {
+		return false, err
+	}
+	if m, corrupt := decodeMetadata(b); corrupt == nil && m.gen == gen {
+		return m.ofOtherPurge(files, dir, first, func() (bool, error) { return repeated, nil })
+	}
+	return repeated, nil // the directory may still have an earlier history
 }
 
 // setDirAside starts an empty directory in place of one with another history. The checkpoints go first, because their

@@ -78,6 +78,11 @@ func basesFrom(f fsys.FS, dir string, from tiers.Offset) (bases []tiers.Offset, 
 
 // endOfFile returns the offset after the complete batches at the start of a segment file.
 func endOfFile(f fsys.FS, name string, base tiers.Offset) (tiers.Offset, error) {
+	return eachHeader(f, name, base, func(batch.Header, []byte) {})
+}
+
+// eachHeader is endOfFile, and passes the header of each of those batches to visit. The next one overwrites its bytes.
+func eachHeader(f fsys.FS, name string, base tiers.Offset, visit func(batch.Header, []byte)) (tiers.Offset, error) {
 	file, err := f.OpenFile(name, openRead, 0)
 	if err != nil {
 		return 0, err
@@ -96,6 +101,7 @@ func endOfFile(f fsys.FS, name string, base tiers.Offset) (tiers.Offset, error) 
 		if torn != nil || h.BaseOffset < end || at+h.Size() > info.Size() {
 			break
 		}
+		visit(h, header)
 		at, end = at+h.Size(), h.Next()
 	}
 	return end, nil

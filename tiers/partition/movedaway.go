@@ -6,13 +6,13 @@ package partition
 import (
 	"context"
 	"errors"
-	"slices"
 
-	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/upload"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/plan"
+	"github.com/strandline-io/strandline/tiers/remote"
 )
 
 const (
@@ -28,23 +28,34 @@ type Confirmation struct {
 }
 
 // Confirm checks that the leader's disk or the bucket has the records of a former replica. The caller repeats it from
-// Next until that reaches the end. An error means that the leader cannot tell yet.
+// Next, without Batches, until that reaches the end. An error means that the leader cannot tell yet.
 func (o *Owner) Confirm(ctx context.Context, former local.Outline) (Confirmation, error) {
-	v := o.latest()
+	pinned, drop := o.pinned()
+	defer drop()
+	v := &pinned.log
 	if err := o.reader.Admit(opConfirm, v, tiers.NoEpoch); err != nil {
 		return Confirmation{}, err
 	}
-	from := max(former.Offsets.From, v.LogStart)
-	end := max(from, min(former.Offsets.To, v.LogEnd))
-	end = remoteindex.Agree(former.Lineage, v.Lineage, from, end)
-	damaged := func(d Damage) bool { return max(from, d.From) < min(end, d.End) }
+	var lost []plan.Range
+	for _, d := range o.Damage() {
+		lost = append(lost, plan.Range{From: d.From, End: d.End})
+	}
+	shared, ok := plan.FormerReplica{
+		Offsets:   plan.Range{From: former.Offsets.From, End: former.Offsets.To},
+		Committed: former.Committed, Lineage: former.Lineage,
+	}.SharedWith(v.Between(v.LogStart, v.LogEnd), lost)
 	switch {
-	case end < former.Committed || slices.ContainsFunc(o.Damage(), damaged):
+	case !ok:
 		return Confirmation{Lacks: true}, nil
-	case from < end && v.LocalLogEnd < end:
+	case shared.From < shared.End && v.LocalLogEnd < shared.End:
 		return Confirmation{}, tiers.E(tiers.TimedOut, opConfirm, o.place, "the leader's disk is behind the write-ahead log")
 	}
-	evicted := local.Range{From: from, To: min(end, v.LocalLogStart)}
+	for _, header := range former.Batches {
+		if other, err := o.hasOtherBatch(ctx, pinned, shared, sampleOf(header)); other || err != nil {
+			return Confirmation{Lacks: other}, err
+		}
+	}
+	evicted := local.Range{From: shared.From, To: min(shared.End, v.LocalLogStart)}
 	out, err := o.confirmUploads(ctx, v, evicted)
 	if out.Next >= evicted.To {
 		out.Next = former.Offsets.To
@@ -53,6 +64,33 @@ func (o *Owner) Confirm(ctx context.Context, former local.Outline) (Confirmation
 		err = o.reader.Admit(opConfirm, o.latest(), tiers.NoEpoch)
 	}
 	return out, err
+}
+
+// hasOtherBatch reports whether the leader cannot serve a batch in the shared offsets, or has other records there.
+func (o *Owner) hasOtherBatch(ctx context.Context, v *View, shared plan.Range, theirs sample) (bool, error) {
+	at, log := theirs.Last(), v.wholeLog()
+	if theirs.Length == 0 || at < shared.From || at >= shared.End {
+		return false, nil
+	}
+	var own probe
+	var err error
+	if at < v.LocalLogStart {
+		own, err = o.deps.bucketCopy(ctx, o.id, v.log.Authority, nil, log).probe(ctx, at)
+	} else {
+		var records []byte
+		records, err = log.read(at)
+		own = probeOf(records, at)
+	}
+	if errors.Is(own.cause, remote.ErrDenied) || errors.Is(own.cause, remote.ErrNoBucket) { // which shows no loss
+		err = own.cause
+	}
+	if err != nil {
+		return false, err
+	}
+	theirs.LeaderEpoch = own.LeaderEpoch // the lineages agree, and no checksum covers the epoch in a header
+	found := compareBatches(own.sample, theirs, own.rewritten || log.mayBeRewritten(own.sample))
+	lost := own.loss == lostObject && at >= o.latest().LogStart // otherwise it has just expired
+	return found == plan.OtherRecords || lost, nil
 }
 
 // confirmUploads checks the objects of the first segments in a range.

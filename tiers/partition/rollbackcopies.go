@@ -67,7 +67,7 @@ func (b bucketCopy) probe(ctx context.Context, at tiers.Offset) (probe, error) {
 	if fault.InObject(err) {
 		lost := local.Range{From: row.Base, To: row.End}
 		digest := func() plan.Likeness { return b.compareWithRow(ctx, row) }
-		return probe{absent: lost, loss: lostObject, digest: digest}, nil
+		return probe{absent: lost, loss: lostObject, cause: err, digest: digest}, nil
 	}
 	p := probeOf(records, at)
 	p.rewritten = row.Generation > 0 || b.mayBeOlder

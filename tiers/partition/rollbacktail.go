@@ -92,6 +92,7 @@ type probe struct {
 	// The other fields apply if it has no records there.
 	absent  local.Range // the offsets around it that have no records either, if they are known
 	loss    bucketLoss
+	cause   error                // why a segment cannot be read; may be nil
 	evicted bool                 // the log of another replica has the offset, but its disk begins later
 	digest  func() plan.Likeness // compares the local log with what is known of a lost object; may be nil
 }
