@@ -184,6 +184,56 @@ func TestRecoveryAddsNoReplicaThatHasMovedAway(t *testing.T) {
 	}
 }
 
+// The partition has moved to a node and away again since the restored state, and its last replica has lost its disk.
+func TestRecoveryKeepsALogThatHasComeAndGone(t *testing.T) {
+	for _, bucketAlone := range []bool{false, true} {
+		t.Run(fmt.Sprint("bucketAlone=", bucketAlone), func(t *testing.T) {
+			directed(t, func(w *world, a, b, c *machine) {
+				p := w.createOld(settings{}, a)
+				older := w.stores().clone()
+				w.moveAndWrite(p, a, c)
+				w.must(c.reassign(p, c.id, b.id))
+				w.awaitInSync(p, b, c)
+				w.stopNodes(c)
+				w.keepOnly(p, b)
+				w.stopNodes(b)
+				w.startNodes(c)
+				w.restoreSharedStores(older)
+				w.wipeNodes(b)
+				if bucketAlone {
+					w.dropDatabase()
+					w.applyRecover(recoverOn(c, nil))
+					w.own.setLost(false)
+				}
+				w.startInTurn(2, 0, 1)
+				w.produce(p, "next")
+				w.wantValues(p, "old", "new", "next")
+			})
+		})
+	}
+}
+
+// The log is newer than the last renewal that the restored database has of its node.
+func TestRollbackAddsNoLogThatLeftBeforeItsNodeRenewed(t *testing.T) {
+	directed(t, func(w *world, a, _, c *machine) {
+		p := w.createOld(settings{}, a)
+		w.produce(p, "removed")
+		w.sleep(lease + 137*time.Millisecond) // between two renewals
+		w.must(a.reassign(p, a.id, c.id))
+		w.awaitInSync(p, a, c)
+		w.crashNodes(c)
+		w.keepOnly(p, a)
+		w.sleep(time.Minute)
+		older := w.stores().clone()
+		w.stopNodes(a)
+		w.startNodes(c)
+		w.sleep(time.Minute)
+		w.restoreSharedStores(older)
+		w.startInTurn(2, 0, 1)
+		w.equal(p.row().Replicas, []tiers.NodeID{1})
+	})
+}
+
 // The directory lists no leftover, as under release 0.6.0.
 func TestRollbackAddsNoLogThatPredatesTheDatabase(t *testing.T) {
 	directed(t, func(w *world, a, _, c *machine) {
@@ -221,8 +271,7 @@ func (w *world) moveFromCrashedNode(leader, crashed *machine) *partition {
 	p := w.createOld(settings{}, leader, crashed)
 	w.sleep(lease)
 	w.crashNodes(crashed)
-	w.must(leader.reassign(p, leader.id))
-	w.awaitRow("the move", p, func(row control.Partition) bool { return len(row.Replicas) == 1 })
+	w.keepOnly(p, leader)
 	w.sleep(lease) // for the bucket
 	return p
 }
@@ -276,7 +325,8 @@ func TestRemovingANodeEndsTheWaitForIt(t *testing.T) {
 	directed(t, func(w *world, a, b, c *machine) {
 		p := w.joinAfterCopy(settings{}, a, c)
 		w.startInTurn(0)
-		w.must(containing(checked(a.conditions())(w), "awaits nodes 2, 3", "strandline cluster remove 3"))
+		w.must(containing(checked(a.conditions())(w), "awaits nodes 2, 3", "strandline cluster remove 3",
+			"give up the records of every partition that had moved to it"))
 		w.must(a.admin().RemoveNode(w.ctx, c.id))
 		w.startNodes(b) // its disk remembers that node too
 		w.produce(p, "next")

@@ -89,6 +89,28 @@ func TestVolumesThatReturnOneByOneKeepACopy(t *testing.T) {
 	}
 }
 
+func TestVolumesThatReturnKeepAMovedLog(t *testing.T) {
+	for _, order := range [][]int{{0, 1, 2}, {2, 1, 0}} {
+		t.Run(fmt.Sprint("first=", order[0]+1), func(t *testing.T) {
+			cluster.playEachStorage(t, func(w *world, configs settings) {
+				w.start()
+				a, c := w.machines[0], w.machines[2]
+				p := w.createOld(configs, a)
+				backup := w.firstRound(a)
+				w.moveAndWrite(p, a, c)
+				w.stopNodes(w.machines...)
+				w.bucket = memory.New()
+				w.dropDatabase()
+				w.must(containing(w.applyRecover(recoverOn(c, backup)).Next, "every other node that has a data directory"))
+				w.own.setLost(false)
+				w.withEmptyDisks(w.machines...)
+				w.startInTurn(order...)
+				w.wantRecovered(p, c, "old", "new")
+			})
+		})
+	}
+}
+
 // The real directories have removed a key's first record in favor of one that the cluster has continued without.
 func TestCompactedLogThatReturnsIsNotTruncated(t *testing.T) {
 	cluster.play(t, func(w *world) {

@@ -256,7 +256,7 @@ func (m *Member) openSession(ctx context.Context, disk Disk) (err error) {
 		if err := m.awaitNewerLogs(ctx, disk, topics, rolledBack); err != nil {
 			return err
 		}
-		if topics, err = m.addMovedLogs(ctx, disk, topics, until); err != nil {
+		if topics, err = m.addMovedLogs(ctx, disk, topics, until, disk.returnsTo(previous)); err != nil {
 			return err
 		}
 	}

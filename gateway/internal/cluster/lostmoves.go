@@ -61,6 +61,8 @@ func (m *Member) MayElectRebuilt(id tiers.PartitionID, p control.Partition) bool
 // has run for longer. previous is the node's entry from before this start.
 func (s *State) assignedUntil(disk Disk, previous Node, rolledBack bool) (_ time.Time, outdated bool) {
 	switch lost := s.LostMoves; {
+	case disk.returnsTo(previous) && !disk.ranUnder(s.Claim) && lost.Precede(disk): // it has missed the recovery
+		return lost.After, true
 	case rolledBack && previous.Disk == "":
 		return time.Time{}, true
 	case rolledBack:
@@ -80,6 +82,45 @@ func (l *LostMoves) Precede(disk Disk) bool {
 	return disk.Claim != nil && disk.Claim.Reached.Ran > l.After.UnixMilli()
 }
 
+// Observation dates a node's look at its assignments.
+type Observation struct {
+	Rev control.Rev `json:"rev,omitempty"` // of the topics that it had applied
+	At  time.Time   `json:"at,omitzero"`   // the last renewal of its lease, by the database's clock
+}
+
+// follows reports whether o is later than the assignments of a time, or of a revision if that time is unknown.
+func (o Observation) follows(at time.Time, rev control.Rev) bool {
+	if at.IsZero() {
+		return o.Rev > rev
+	}
+	return o.At.After(at)
+}
+
+// Leftover is a log that awaits its deletion, because it has moved away.
+type Leftover struct {
+	tiers.PartitionID
+	After Observation `json:"after,omitzero"` // the last one before that move, or zero if it is unknown
+}
+
+// leftovers dates the logs that have moved away, given the witness of the previous observation.
+func (w Witness) leftovers(ids []tiers.PartitionID) (left []Leftover) {
+	listed := map[tiers.PartitionID]Observation{}
+	for _, l := range w.Left {
+		listed[l.PartitionID] = l.After
+	}
+	for _, id := range ids {
+		after, ok := listed[id]
+		switch {
+		case w.Rejoined:
+			after = Observation{}
+		case !ok:
+			after = w.Observation
+		}
+		left = append(left, Leftover{id, after})
+	}
+	return left
+}
+
 // LeftFunc returns the partitions whose logs are still on the node's disk, although they have moved away.
 type LeftFunc func() []tiers.PartitionID
 
@@ -92,7 +133,7 @@ func (m *Member) observeMoves(w Witness, s *State) Witness {
 	if rev == 0 || left == nil || !s.confirmedBy(m.self(s)) {
 		return w
 	}
-	w.Left, w.Rejoined = (*left)(), false
+	w.Left, w.Rejoined, w.At = w.leftovers((*left)()), false, m.self(s).Renewed
 	if len(s.PossibleHolders()) == 0 || rev > w.Rev { // until they start, another recovery needs the same evidence
 		w.Rev = rev
 	}
@@ -100,10 +141,11 @@ func (m *Member) observeMoves(w Witness, s *State) Witness {
 }
 
 // addMovedLogs makes the node a replica of the leaderless partitions whose logs it has created after a time, and
-// returns the topics. An older log is left from a move away from the node, like one that the Witness lists, and may
-// have records that were since removed.
+// returns the topics. A log that is older, or that may have moved away by then, is left from a move that the database
+// knows, and may have records that were since removed. returned means that the node has run without its directory.
+// Its logs are then added even beside a leader, and are treated like its other ones.
 func (m *Member) addMovedLogs(
-	ctx context.Context, disk Disk, topics []control.Topic, after time.Time,
+	ctx context.Context, disk Disk, topics []control.Topic, after time.Time, returned bool,
 ) ([]control.Topic, error) {
 	if disk.CreatedAt == nil || disk.Witness.Rejoined {
 		return topics, nil
@@ -122,15 +164,17 @@ func (m *Member) addMovedLogs(
 			moved[id] = at.After(after)
 		}
 	}
-	for _, id := range disk.Witness.Left {
-		delete(moved, id)
+	for _, left := range disk.Witness.Left {
+		if !left.After.follows(after, m.State().LostMoves.Rev) {
+			delete(moved, left.PartitionID)
+		}
 	}
 	var added []string
 	_, err := m.edit(ctx, nil, func(_ *State, all []control.Topic) error {
 		topics, added = all, nil
 		for _, t := range all {
 			for i, p := range t.Partitions {
-				if moved[tiers.PartitionID{Topic: t.ID, Index: p.Index}] && p.Placement.Leaderless() {
+				if moved[tiers.PartitionID{Topic: t.ID, Index: p.Index}] && (returned || p.Placement.Leaderless()) {
 					t.Partitions[i] = withReplica(p, m.o.Node)
 					t.Partitions[i].Epoch++ // which voids the answers to an election
 					added = append(added, tiers.TopicPartition{Topic: t.Name, Partition: p.Index}.String())

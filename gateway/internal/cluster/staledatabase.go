@@ -8,7 +8,6 @@ package cluster
 import (
 	"context"
 
-	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -36,10 +35,9 @@ type Witness struct {
 
 	Nodes nodeIDs `json:"nodes,omitempty"` // of the cluster, as of Recorded
 
-	// Rev is the revision of the topics that the node has applied. It is stored with Left, the partitions whose logs the
-	// directory still has although they had moved away by then, so that none of those passes for a lost move.
-	Rev  control.Rev         `json:"rev,omitempty"`
-	Left []tiers.PartitionID `json:"left,omitempty"`
+	// Observation dates Left, the logs that the directory still has although they had moved away by then.
+	Observation
+	Left []Leftover `json:"left,omitempty"`
 	// Rejoined means that the node was removed after Left was stored, so that all of its logs have moved away.
 	Rejoined bool `json:"rejoined,omitempty"`
 }
