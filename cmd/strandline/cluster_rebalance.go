@@ -125,7 +125,8 @@ func removeNodeCommand() *cobra.Command {
 		}
 		return "removed node %d", api.RemoveNode(c.Context(), node)
 	})
-	cmd.Long = `Removes a node that is stopped and has no replicas.
+	cmd.Long = `Removes a node that is stopped and has no replicas. If the status awaits the node after a
+recovery or a rollback, that gives up the records of the partitions that had moved to it.
 
 --reassign first moves the node's replicas to the other nodes, drains it and waits for the
 moves. It also waits until the records of deleted topics have moved or are in the trash.

@@ -45,9 +45,9 @@ func (r *run) consultSurvivor() {
 		err = r.checkSurvivor(s.State)
 	}
 	if err != nil {
-		r.report.Note("the previous control database was not used, so groups return to the backup's offsets, "+
+		r.report.Note("the previous control database was not used (%v), so groups return to the backup's offsets, "+
 			"topics and partitions that were created or moved after the round are not listed, and "+
-			"erase requests that followed the round are not listed and must be repeated: %v", err)
+			"erase requests that followed the round are not listed and must be repeated", err)
 		return
 	}
 	r.survivorContinues = true

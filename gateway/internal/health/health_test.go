@@ -155,3 +155,12 @@ func TestReferenceListsEveryCodeInOrder(t *testing.T) {
 		t.Errorf("the reference has\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 }
+
+func TestFailedConsolidationBeginsWithTheRecoveryThatItsCauseAdvises(t *testing.T) {
+	for cause, first := range map[string]string{"run `strandline recover`": "recover --config c", "denied": "verify"} {
+		node := Node{Broker: broker.Health{Consolidation: errors.New(cause)}, ConfigFlags: " --config c"}
+		if got := fmt.Sprint(node.Conditions()[0].Next[0]); !strings.Contains(got, first) {
+			t.Errorf("%s: the first step is %s", cause, got)
+		}
+	}
+}

@@ -112,8 +112,8 @@ func (n Node) judgeDisk(l *list) {
 			", so no writes are acknowledged", recheck("repair the disk with the help of dmesg and SMART"))
 	}
 	if len(h.Aside) > 0 {
-		cause := fmt.Sprintf("a rollback, a recovery or an accepted loss has set aside %s, which may have records that "+
-			"nothing else has, including %s", human.Count(len(h.Aside), "log"), h.Aside[0].Dir)
+		cause := fmt.Sprintf("a rollback, a recovery, a move or an accepted loss has set aside %s, which may have records "+
+			"that nothing else has, including %s", human.Count(len(h.Aside), "log"), h.Aside[0].Dir)
 		if first := h.Aside[0]; first.Topic != "" {
 			cause += fmt.Sprintf(" (%s/%d)", first.Topic, first.Partition.Index)
 		}
@@ -162,17 +162,24 @@ func (n Node) judgePartitions(l *list) {
 	if h.WAL != nil {
 		n.serious(l, WALBlocked, h.WAL.Error(), restoreBucket())
 	}
-	l.addErr(ConsolidationFailing, h.Consolidation,
-		runOn("check the partition's records", "verify", argument(h.ConsolidationAt), "--deep"))
+	if h.Consolidation != nil {
+		l.addErr(ConsolidationFailing, h.Consolidation, append(n.advisedRecovery(h.Consolidation.Error()),
+			runOn("check the partition's records", "verify", argument(h.ConsolidationAt), "--deep"))...)
+	}
 }
 
-// offlineSteps begins with a recovery if the cause advises one, since no other step then keeps every record.
-func (n Node) offlineSteps(tp tiers.TopicPartition, cause string) (steps []client.Step) {
-	if strings.Contains(cause, bareRecover+"`") {
-		steps = append(steps, recheck("stop all nodes, run "+bareRecover+n.ConfigFlags+"` once for all partitions, "+
-			"and start them"))
+// advisedRecovery returns a recovery if a cause advises one, since no other step then keeps every record.
+func (n Node) advisedRecovery(cause string) []client.Step {
+	if !strings.Contains(cause, bareRecover+"`") {
+		return nil
 	}
-	return append(steps,
+	return []client.Step{
+		recheck("stop all nodes, run " + bareRecover + n.ConfigFlags + "` once for all partitions, and start them"),
+	}
+}
+
+func (n Node) offlineSteps(tp tiers.TopicPartition, cause string) []client.Step {
+	return append(n.advisedRecovery(cause),
 		runOn("remove the cause, then open the partition", "topic reopen", argument(tp)),
 		recheck("if records are missing and you have a backup, stop all nodes, run `strandline recover --backup "+
 			"BACKUP` and start them"),

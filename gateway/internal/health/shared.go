@@ -148,10 +148,12 @@ func (s Shared) leaderSteps(state *cluster.State, t control.Topic, p control.Par
 		nodes := human.Plural(len(awaited), "node ", "nodes ") +
 			strings.ReplaceAll(strings.Trim(fmt.Sprint(awaited), "[]"), " ", ", ")
 		steps := []client.Step{recheck("after a recovery or a rollback, its election awaits " + nodes +
-			"; start each with its data directory, or, last, with an empty one if that is lost")}
+			"; start " + human.Plural(len(awaited), "it", "each") +
+			" with its data directory, or, last, with an empty one if that is lost")}
 		if last := awaited[len(awaited)-1]; state.Summarize(s.Topics).Replicas[last] == 0 {
-			steps = append(steps, lossy(runOn(fmt.Sprint("node ", last, " has no replica that the database knows; if it "+
-				"is gone for good, remove it"), "cluster remove", fmt.Sprint(last))))
+			steps = append(steps, lossy(runOn(fmt.Sprint("only if node ", last, " is gone for good, give up the records "+
+				"of every partition that had moved to it; their offsets are assigned again"),
+				"cluster remove", fmt.Sprint(last))))
 		}
 		return append(steps, elect("only if such a node cannot be replaced, give up the records that it alone may have"))
 	}

@@ -39,7 +39,11 @@ func (s *Survey) addSteps(p *Plan, c Choice, nodes []tiers.NodeID) {
 	if s.Shared {
 		slices.Sort(nodes)
 		nodes = slices.DeleteFunc(slices.Compact(nodes), func(id tiers.NodeID) bool { return id < 0 })
-		start = "start " + nodeList(nodes) + "; a node whose data directory is lost needs an empty one, and starts last"
+		start = "start " + nodeList(nodes)
+		if c.Action == Rebuild && !c.KeepDatabase { // only a disk can name them
+			start += ", and every other node that has a data directory of this cluster"
+		}
+		start += "; a node whose data directory is lost needs an empty one, and starts last"
 	}
 	add := func(wanted bool, step string) {
 		if wanted {
