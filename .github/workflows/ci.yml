@@ -15,7 +15,7 @@ jobs:
   run:
     runs-on: ubuntu-latest
     container:
-      image: golang:1.26-bookworm # .ci/run installs Debian packages, and the soak expects its Ceph 16
+      image: golang:1.27-bookworm # .ci/run installs Debian packages, and the soak expects its Ceph 16
       # kafka-go's suite runs in a network namespace of its own.
       options: --security-opt seccomp=unconfined --security-opt apparmor=unconfined --cap-add SYS_ADMIN
     timeout-minutes: 360

@@ -16,7 +16,7 @@ func module(t *testing.T) *Runner {
 	t.Helper()
 	dir := t.TempDir()
 	for name, text := range map[string]string{
-		"go.mod": "module small\n\ngo 1.26\n",
+		"go.mod": "module small\n\ngo 1.27\n",
 		"p/p.go": `package p
 
 func Add(a, b int) int {

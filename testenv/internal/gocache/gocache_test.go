@@ -26,7 +26,7 @@ func TestResultIsCachedUntilTheProgramChanges(t *testing.T) {
 	}
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, fstest.MapFS{
-		"go.mod":            {Data: []byte("module m\ngo 1.26\n")},
+		"go.mod":            {Data: []byte("module m\ngo 1.27\n")},
 		"gocache/a.go":      {Data: source},
 		"gocache/a_test.go": {Data: []byte(testOfProgram)},
 		"program/main.go":   {Data: []byte(`package main; import "m/lib"; func main() { print(lib.Word) }`)},
