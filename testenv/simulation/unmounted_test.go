@@ -111,6 +111,18 @@ func TestVolumesThatReturnKeepAMovedLog(t *testing.T) {
 	}
 }
 
+// The old replica has answered with its real disk and the new one with an empty one, so the old one is a later leader.
+func TestVolumeThatReturnsToALaterLeaderKeepsACopyOfAMovedLog(t *testing.T) {
+	directed(t, func(w *world, a, _, c *machine) {
+		p := w.loseMove(settings{}, "both")
+		w.withEmptyDisks(c)
+		w.startInTurn(2, 0, 1)
+		w.produce(p, "next")
+		w.wantValues(p, "old", "next")
+		w.wantSetAside(c, "new")
+	})
+}
+
 // The real directories have removed a key's first record in favor of one that the cluster has continued without.
 func TestCompactedLogThatReturnsIsNotTruncated(t *testing.T) {
 	cluster.play(t, func(w *world) {

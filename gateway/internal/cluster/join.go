@@ -76,7 +76,7 @@ func (m *Member) join(ctx context.Context, disk Disk) error {
 	topics := &mirror{Member: m}
 	if !m.o.Unchecked {
 		err = m.registerWithBucket(ctx, disk)
-	} else if err = m.register(ctx, disk); err == nil {
+	} else if err = m.register(ctx, disk, nil); err == nil {
 		topics.published, err = m.borrowPublished(ctx)
 	}
 	if err != nil {
@@ -115,7 +115,7 @@ func (m *Member) registerWithBucket(ctx context.Context, disk Disk) error {
 		return err
 	}
 	first := !m.State().anyRunning()
-	if err := m.register(ctx, disk); err != nil {
+	if err := m.register(ctx, disk, claim); err != nil {
 		return err
 	}
 	if err := m.checkBucket(ctx, m.o.Bucket); err != nil {
@@ -171,8 +171,9 @@ func (s *State) admit(n *Node, disk Disk, process string) error {
 }
 
 // register takes over the node's entry. The lock on the data directory proves that a previous
-// process on the same disk has ended. A process on another disk must first lose its lease.
-func (m *Member) register(ctx context.Context, disk Disk) error {
+// process on the same disk has ended. A process on another disk must first lose its lease. claim is the
+// result of nextClaim.
+func (m *Member) register(ctx context.Context, disk Disk, claim *compare.Claim) error {
 	if err := m.checkLostPurges(ctx, disk); err != nil {
 		return err
 	}
@@ -189,6 +190,7 @@ func (m *Member) register(ctx context.Context, disk Disk) error {
 		if err := s.admit(n, disk, m.process); err != nil {
 			return err
 		}
+		s.noteMissed(n, disk, claim)
 		n.Process, n.Rack, n.Version, n.Applied = m.process, m.o.Rack, m.o.Version, Progress{}
 		n.IdleSince = cmp.Or(n.IdleSince, n.Renewed)
 		n.Renewed, n.Lease, n.Confirmed = s.record.Now, m.o.Lease, s.Verified
@@ -252,8 +254,8 @@ func (m *Member) openSession(ctx context.Context, disk Disk) (err error) {
 		m.o.Log.Error("the control database is older than this node's data directory; logs that do not fit it are " +
 			"set aside, and `strandline status` shows them")
 	}
-	if until, outdated := m.State().assignedUntil(disk, previous, rolledBack); outdated {
-		if err := m.awaitNewerLogs(ctx, disk, topics, rolledBack); err != nil {
+	if until, outdated := assignedUntil(previous, rolledBack); outdated {
+		if err := m.awaitNewerLogs(ctx, disk, previous, topics, rolledBack); err != nil {
 			return err
 		}
 		if topics, err = m.addMovedLogs(ctx, disk, topics, until, disk.returnsTo(previous)); err != nil {

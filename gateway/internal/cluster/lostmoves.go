@@ -5,20 +5,30 @@ package cluster
 // is elected before every node has had that chance (N14).
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// LostMoves describes the reassignments that the database may lack. Release 0.6.0 drops it.
-type LostMoves struct {
-	// After is the time of the assignments with which a recovery has filled the database, or zero if it is unknown.
+// Assignments dates the replica assignments that a recovery or a rollback has restored.
+type Assignments struct {
+	// After is their time, or zero if it is unknown.
 	After time.Time `json:"after,omitzero"`
 	// Rev takes the place of After for a bucket alone. It is the last revision there.
 	Rev control.Rev `json:"rev,omitempty"`
+}
+
+// LostMoves describes the reassignments that the database may lack. Release 0.6.0 drops it.
+type LostMoves struct {
+	Assignments // with which a recovery has filled the database
+	// Returned is when a node last replaced its directory with one that had missed a recovery. The other nodes may have
+	// run without their volumes too, so their earlier starts no longer count.
+	Returned time.Time `json:"returned,omitzero"`
 	// Nodes may have received replicas since. The database need not know them.
 	Nodes nodeIDs `json:"nodes,omitempty"`
 	// Removed were among Nodes until the operator removed them. State.Removed cannot show that, because a node that it
@@ -29,12 +39,31 @@ type LostMoves struct {
 // PossibleHolders returns the nodes that may have a replica of which the database does not know.
 func (s *State) PossibleHolders() []tiers.NodeID {
 	return only(s.LostMoves.Nodes, func(id tiers.NodeID) bool {
-		return s.Node(id) == nil || s.Node(id).Disk == "" || !s.wasOnlineSince(id, s.Restored)
+		return s.Node(id) == nil || s.Node(id).Disk == "" ||
+			!s.wasOnlineSince(id, s.Restored) || !s.wasOnlineSince(id, s.LostMoves.Returned)
 	})
 }
 
-// awaitHolders adds the nodes that the database or a newer directory knows to LostMoves.
-func (s *State) awaitHolders(disk Disk) {
+// CompleteUntil returns the time up to which the database knows every reassignment. It stays behind Claim.Ran while
+// there are PossibleHolders, so that another recovery adds the logs that this one would have added.
+func (s *State) CompleteUntil() time.Time {
+	times := []time.Time{time.UnixMilli(s.Claim.Ran)}
+	for _, id := range s.PossibleHolders() {
+		if n := s.Node(id); n != nil && n.Disk != "" {
+			times = append(times, cmp.Or(n.IdleSince, n.Renewed))
+		} else {
+			times = append(times, cmp.Or(s.LostMoves.After, s.Claim.Since))
+		}
+	}
+	return slices.MinFunc(times, time.Time.Compare).UTC()
+}
+
+// awaitHolders adds the nodes that the database or a newer directory knows to LostMoves. previous is the entry of
+// the directory's node from before this start.
+func (s *State) awaitHolders(disk Disk, previous Node) {
+	if previous.Disk != "" && previous.Missed != (Assignments{}) {
+		s.LostMoves.Returned = s.record.Now
+	}
 	ids := union(s.nodeIDs(), without(disk.Witness.Nodes, s.LostMoves.Removed...))
 	s.LostMoves.Nodes = slices.Sorted(slices.Values(union(s.LostMoves.Nodes, ids)))
 }
@@ -57,29 +86,57 @@ func (m *Member) MayElectRebuilt(id tiers.PartitionID, p control.Partition) bool
 	return len(s.PossibleHolders()) == 0 && v.latest.rev >= s.record.Rev && !v.Ended(id, p.Epoch)
 }
 
-// assignedUntil returns the time up to which the database knows the assignments of a starting node, if its directory
-// has run for longer. previous is the node's entry from before this start.
-func (s *State) assignedUntil(disk Disk, previous Node, rolledBack bool) (_ time.Time, outdated bool) {
-	switch lost := s.LostMoves; {
-	case disk.returnsTo(previous) && !disk.ranUnder(s.Claim) && lost.Precede(disk): // it has missed the recovery
-		return lost.After, true
-	case rolledBack && previous.Disk == "":
-		return time.Time{}, true
-	case rolledBack:
-		return previous.IdleSince, true
-	case previous.Disk != "" || s.lastStamp(previous) > 0:
-		return time.Time{}, false
-	default: // a start that was interrupted has replaced the directory's claim
-		return lost.After, lost.Precede(disk) || !lost.After.IsZero() && disk.ranUnder(s.Claim)
+// noteMissed records in a node's entry that its directory is newer than the assignments of a recovery, and has not
+// joined since. claim is the bucket's, and may be nil. This precedes recordClaim, which replaces the evidence, so a
+// start that is interrupted forgets nothing.
+func (s *State) noteMissed(n *Node, disk Disk, claim *compare.Claim) {
+	removed := n.Disk == "" && s.lastStamp(*n) > 0
+	if n.Disk == disk.ID || removed || disk.ranUnder(s.Claim) {
+		return
+	}
+	if missed, ok := s.LostMoves.MissedBy(disk, cmp.Or(claim, s.Claim.Remembered())); ok {
+		n.Missed = missed
 	}
 }
 
-// Precede reports whether a directory has run after the assignments that a recovery has restored.
-func (l *LostMoves) Precede(disk Disk) bool {
-	if l.After.IsZero() {
-		return l.Rev > 0 && disk.Witness.Rev > l.Rev
+// assignedUntil returns the assignments that the database has of a starting node, if its directory has run for longer.
+// previous is the node's entry from before this start.
+func assignedUntil(previous Node, rolledBack bool) (_ Assignments, outdated bool) {
+	switch {
+	case previous.Missed != Assignments{}:
+		return previous.Missed, true
+	case rolledBack && previous.Disk != "":
+		return Assignments{After: previous.IdleSince}, true
 	}
-	return disk.Claim != nil && disk.Claim.Reached.Ran > l.After.UnixMilli()
+	return Assignments{}, rolledBack
+}
+
+// MissedBy returns a, or else the assignments of an earlier recovery in the bucket's claim, if a directory has run
+// after them. A later recovery restores a state that is newer than the directory, but that has never seen its logs.
+func (a Assignments) MissedBy(disk Disk, claim *compare.Claim) (Assignments, bool) {
+	if a.precede(disk) {
+		return a, true
+	}
+	if a == (Assignments{}) || disk.Claim == nil { // only a recovery adds logs
+		return Assignments{}, false
+	}
+	for _, h := range claim.RebuildsSince(disk.Claim) {
+		if round := (Assignments{After: time.UnixMilli(h.Copied).UTC()}); h.Copied != 0 && round.precede(disk) {
+			return round, true
+		}
+		// A round can also be later than its assignments, if it has copied a rolled-back bucket.
+		if bucket := (Assignments{Rev: control.Rev(h.Reached.Revision)}); bucket.precede(disk) {
+			return bucket, true
+		}
+	}
+	return Assignments{}, false
+}
+
+func (a Assignments) precede(disk Disk) bool {
+	if a.After.IsZero() {
+		return a.Rev > 0 && disk.Witness.Rev > a.Rev
+	}
+	return disk.Claim != nil && disk.Claim.Reached.Ran > a.After.UnixMilli()
 }
 
 // Observation dates a node's look at its assignments.
@@ -88,12 +145,11 @@ type Observation struct {
 	At  time.Time   `json:"at,omitzero"`   // the last renewal of its lease, by the database's clock
 }
 
-// follows reports whether o is later than the assignments of a time, or of a revision if that time is unknown.
-func (o Observation) follows(at time.Time, rev control.Rev) bool {
-	if at.IsZero() {
-		return o.Rev > rev
+func (o Observation) follows(a Assignments) bool {
+	if a.After.IsZero() {
+		return o.Rev > a.Rev
 	}
-	return o.At.After(at)
+	return o.At.After(a.After)
 }
 
 // Leftover is a log that awaits its deletion, because it has moved away.
@@ -140,12 +196,12 @@ func (m *Member) observeMoves(w Witness, s *State) Witness {
 	return w
 }
 
-// addMovedLogs makes the node a replica of the leaderless partitions whose logs it has created after a time, and
-// returns the topics. A log that is older, or that may have moved away by then, is left from a move that the database
-// knows, and may have records that were since removed. returned means that the node has run without its directory.
-// Its logs are then added even beside a leader, and are treated like its other ones.
+// addMovedLogs makes the node a replica of the leaderless partitions whose logs it has created after some assignments,
+// and returns the topics. A log that is older, or that may have moved away by then, is left from a move that the
+// database knows, and may have records that were since removed. returned means that the node has run without its
+// directory. Its logs are then added even beside a leader, and are treated like its other ones.
 func (m *Member) addMovedLogs(
-	ctx context.Context, disk Disk, topics []control.Topic, after time.Time, returned bool,
+	ctx context.Context, disk Disk, topics []control.Topic, known Assignments, returned bool,
 ) ([]control.Topic, error) {
 	if disk.CreatedAt == nil || disk.Witness.Rejoined {
 		return topics, nil
@@ -161,11 +217,11 @@ func (m *Member) addMovedLogs(
 			if err != nil {
 				return nil, unreadableLog("check for a lost reassignment", disk, t, p, err)
 			}
-			moved[id] = at.After(after)
+			moved[id] = at.After(known.After)
 		}
 	}
 	for _, left := range disk.Witness.Left {
-		if !left.After.follows(after, m.State().LostMoves.Rev) {
+		if !left.After.follows(known) {
 			delete(moved, left.PartitionID)
 		}
 	}

@@ -25,14 +25,16 @@ func (s *State) restoredAt(disk Disk) time.Time {
 // awaitNewerLogs stores what the directory of a node has found, which is newer than the database. After a rollback, the
 // database no longer shows which replicas are in sync, so each of the topics' partitions that has had no leader since
 // then awaits all of them, as after a recovery.
-func (m *Member) awaitNewerLogs(ctx context.Context, disk Disk, topics []control.Topic, rolledBack bool) error {
+func (m *Member) awaitNewerLogs(
+	ctx context.Context, disk Disk, previous Node, topics []control.Topic, rolledBack bool,
+) error {
 	var due []tiers.TopicID
 	_, err := m.insist(ctx, func(s *State) error {
 		if rolledBack {
 			due = s.noteRollback(disk, topics)
 		}
 		if len(due) > 0 || slices.ContainsFunc(topics, hasLeaderless) {
-			s.awaitHolders(disk)
+			s.awaitHolders(disk, previous)
 		}
 		return nil
 	})

@@ -69,7 +69,7 @@ func (m *Member) recordDisk(ctx context.Context, disk Disk, previous Node) error
 	m.stamp.advance(ctx, max(disk.Stamp, m.State().lastStamp(previous)), m.State(), false)
 	m.stamp.stored.CompareAndSwap(0, disk.Stamp)
 	err := m.updateSelf(ctx, func(s *State, n *Node) {
-		n.Disk, n.Stamp = disk.ID, m.stamp.stored.Load()
+		n.Disk, n.Stamp, n.Missed = disk.ID, m.stamp.stored.Load(), Assignments{}
 		delete(s.Removed, n.ID)
 	})
 	if err != nil {

@@ -4,7 +4,6 @@ package recovery
 
 import (
 	"slices"
-	"time"
 
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/internal/compare"
@@ -14,19 +13,23 @@ import (
 // LostMoves dates the assignments that a rebuild restores. If they are known to be outdated, it also lists the nodes,
 // because the first ones to start may have empty disks, which cannot show that.
 func (s *Survey) LostMoves(c Choice) (lost cluster.LostMoves) {
-	src, outdated := s.sourceOf(c), s.Outdated(c) != ""
+	src, outdated := s.sourceOf(c), s.Outdated(c) != "" || len(s.members.PossibleHolders()) > 0
 	switch {
 	case !s.Shared:
 		return lost
 	case s.members.Claim.Ran > 0 && (c.KeepDatabase || s.Source(c).Age == compare.Same):
-		lost.After = time.UnixMilli(s.members.Claim.Ran).UTC()
-	case c.KeepDatabase:
+		lost.After = s.members.CompleteUntil()
+	case c.KeepDatabase: // on which no node of this release has run
+		lost.Assignments = s.members.LostMoves.Assignments
 	case src.Backup != nil:
 		lost.After, outdated = src.Backup.At, true
 	default:
 		lost.Rev = src.outline.Rev
 	}
-	if outdated || s.site.Disk != nil && lost.Precede(*s.site.Disk) {
+	if !outdated && s.site.Disk != nil {
+		_, outdated = lost.MissedBy(*s.site.Disk, src.claim.History())
+	}
+	if outdated {
 		lost.Nodes = s.knownNodes(c)
 	}
 	return lost
@@ -34,7 +37,7 @@ func (s *Survey) LostMoves(c Choice) (lost cluster.LostMoves) {
 
 // knownNodes returns the nodes that the restored assignments, the database or the data directory name.
 func (s *Survey) knownNodes(c Choice) []tiers.NodeID {
-	nodes := s.memberIDs()
+	nodes := append(s.memberIDs(), s.members.PossibleHolders()...)
 	if !c.KeepDatabase {
 		nodes = append(nodes, replicaNodes(s.sourceOf(c))...)
 	}
