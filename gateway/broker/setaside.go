@@ -65,11 +65,16 @@ type AsideLog struct {
 	Topic     string // its name, if Health has found it in the catalog
 	Dir       string
 	History   tiers.HistoryGen // 0 if it is unknown
+	// HasSaved means that it has files which an import does not read, and OnlySaved that it has no others.
+	HasSaved, OnlySaved bool
 }
 
 func (h *host) describeAside(id tiers.PartitionID, dir string) AsideLog {
 	history, _, _ := local.Newest(h.o.FS, dir) // an unreadable log is listed all the same
-	return AsideLog{Partition: id, Dir: dir, History: history}
+	saved, _ := local.SavedFiles(h.o.FS, dir, history)
+	l := AsideLog{Partition: id, Dir: dir, History: history, HasSaved: len(saved) > 0}
+	l.OnlySaved = l.HasSaved && local.HasOnlySaved(h.o.FS, dir, history)
+	return l
 }
 
 // revertedPurges returns the partitions whose purge only a log that was set aside shows.

@@ -3,10 +3,9 @@ package broker
 import (
 	"cmp"
 	"context"
-	"fmt"
-	"strings"
 	"time"
 
+	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/pause"
 )
 
@@ -24,18 +23,17 @@ func (h *host) reportStrays(ctx context.Context) {
 		if !s.onDisk.Load() || ctx.Err() != nil {
 			continue
 		}
-		dir := fmt.Sprintf("%s/h%d", PartitionDir(h.o.DataDir, s.identity.ID), s.identity.Gen)
-		entries, _ := h.o.FS.ReadDir(dir) // the partition reports disk errors
-		for _, e := range entries {
-			if !strings.HasSuffix(e.Name(), ".stray") {
-				continue
-			}
-			if info, err := e.Info(); err == nil {
-				files, size, first = files+1, size+info.Size(), cmp.Or(first, dir+"/"+e.Name())
+		// The partition reports disk errors.
+		saved, _ := local.SavedFiles(h.o.FS, PartitionDir(h.o.DataDir, s.identity.ID), s.identity.Gen)
+		for _, file := range saved {
+			if info, err := h.o.FS.Stat(file); err == nil {
+				files, size, first = files+1, size+info.Size(), cmp.Or(first, file)
 			}
 		}
 	}
 	if files > 0 {
-		h.o.Log.Warn("log files that were set aside as .stray use disk space and are never deleted automatically; delete them once the replicas are in sync", "files", files, "bytes", size, "first_file", first)
+		h.o.Log.Warn("log files that were saved as .stray or .damaged use disk space and are never deleted "+
+			"automatically; delete them once `strandline verify --deep` passes",
+			"files", files, "bytes", size, "first_file", first)
 	}
 }

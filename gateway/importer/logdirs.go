@@ -234,6 +234,15 @@ func (d *LogDirs) scanReplica(ctx context.Context, place string, replicas []repl
 	if err != nil {
 		return nil, err
 	}
+	if len(l.saved) > 0 {
+		skipped := fmt.Sprintf("%s: the import does not read the %s that a node has saved as .stray or .damaged, such as "+
+			"%s; to import one, make it the only file of its partition, and end its name with .log after the 20 digits",
+			place, human.Count(len(l.saved), "file"), l.saved[0])
+		if l.end == l.start { // an empty topic would pass for their copy
+			return nil, errors.New(skipped)
+		}
+		d.problem("%s", skipped)
+	}
 	start := r.logStart
 	if start == tiers.NoOffset { // Kafka 3 omits the entry if the log starts in remote storage
 		if start, _, err = readEpochs(r.path); err != nil {

@@ -159,6 +159,8 @@ func TestIncompleteOrCorruptLogDirectory(t *testing.T) {
 			files{segmentName("t-1", 8): nil, "t-1/leader-epoch-checkpoint": []byte("0\n1\n0 3\n")},
 			"t/1: offsets 3 to 7 are only in remote storage", "",
 		},
+		"saved file":      {files{file + ".damaged": first}, "does not read the 1 file", ""},
+		"only saved file": {files{file: nil, file + ".stray": both}, "", file + ".stray; to import one"},
 		"checksum":        {changed(len(second)-1, 1), "", place},
 		"old format":      {changed(magicAt, 1), "", place + "message format v1"},
 		"base offset":     {changed(0, 1), "", place + "the batch's offsets"},

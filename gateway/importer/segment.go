@@ -125,17 +125,19 @@ type partitionLog struct {
 	open       map[int64]tiers.Offset // first offsets of the transactions without a marker
 	hole       span                   // the first offsets that are in no batch
 	tornBytes  int64                  // follow the last complete batch
+	saved      []string               // files that a node has dropped from the log; see tiers.IsSaved
 }
 
 // scanLog reads the batch headers of a directory. The last segment may end with garbage at or above
 // the offset durable, as it does after a crash.
 func scanLog(ctx context.Context, dir string, durable tiers.Offset) (*partitionLog, error) {
-	segments, err := listSegments(dir)
+	segments, saved, err := listSegments(dir)
 	if err != nil {
 		return nil, err
 	}
 	l := &partitionLog{
-		segments: segments, epoch: tiers.NoEpoch, aborted: map[int64][]span{}, open: map[int64]tiers.Offset{},
+		segments: segments, saved: saved,
+		epoch: tiers.NoEpoch, aborted: map[int64][]span{}, open: map[int64]tiers.Offset{},
 	}
 	if len(segments) > 0 {
 		l.start, l.end = segments[0].base, segments[0].base
@@ -161,15 +163,18 @@ func scanLog(ctx context.Context, dir string, durable tiers.Offset) (*partitionL
 	return l, nil
 }
 
-func listSegments(dir string) (out []segmentFile, _ error) {
+func listSegments(dir string) (out []segmentFile, saved []string, _ error) {
 	entries, err := os.ReadDir(dir) // sorted by name, and therefore by offset
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	for _, e := range entries {
 		path := filepath.Join(dir, e.Name())
 		if strings.HasSuffix(path, ".log.swap") {
-			return nil, fmt.Errorf("%s: the broker stopped during a compaction: start it and stop it cleanly", path)
+			return nil, nil, fmt.Errorf("%s: the broker stopped during a compaction: start it and stop it cleanly", path)
+		}
+		if tiers.IsSaved(path) {
+			saved = append(saved, path)
 		}
 		digits, isLog := strings.CutSuffix(e.Name(), ".log")
 		base, err := strconv.ParseUint(digits, 10, 62)
@@ -178,11 +183,11 @@ func listSegments(dir string) (out []segmentFile, _ error) {
 		}
 		info, err := os.Stat(path)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		out = append(out, segmentFile{path: path, base: tiers.Offset(base), size: info.Size()})
 	}
-	return out, nil
+	return out, saved, nil
 }
 
 // advance moves the end to the base of a segment or batch.

@@ -4,6 +4,7 @@ package simulation
 
 import (
 	"fmt"
+	"syscall"
 	"testing"
 	"time"
 
@@ -211,8 +212,30 @@ func TestMoveKeepsTheFilesThatAReplicaHasSaved(t *testing.T) {
 				w.crashNodes(b)
 				w.startNodes(b)
 				w.require(!b.stores("old"), "the confirmed records were kept too")
+				w.await("the condition", func() bool { return b.shows("logs-set-aside") })
+				advice := checked(b.conditions())(w)
+				w.must(containing(advice, "verify t/0 --deep"))
+				w.require(containing(advice, "strandline import") != nil, "an import would copy nothing: %v", advice)
 				w.wantSetAside(b, "saved")
 			})
 		})
 	}
+}
+
+func TestMoveDeletesNothingUntilTheSavedFilesAreKept(t *testing.T) {
+	var disks failingDisks
+	directedAfter(t, intercepting(disks.intercept), func(w *world, a, b, _ *machine) {
+		p := w.createOld(settings{}, a, b)
+		name := b.glob("*-0")[0] + "/h1/00000000000000000000.log.damaged"
+		w.must(fsys.WriteFileAtomic(b.currentDisk(), name, []byte("saved"), 0o600))
+		disks[b.id-1].Load().Add(fsys.Fault{Kinds: fsys.OpLink, Sticky: true, Err: syscall.ENOSPC})
+		w.keepOnly(p, a)
+		w.sleep(time.Minute)
+		w.require(b.stores("saved"), "the file was deleted")
+		w.equal(b.glob("*-0.before-*"), []string(nil))
+		w.stopNodes(b)
+		w.startNodes(b)
+		w.awaitEqual("the old replica", func() any { return b.glob("*-0") }, "[]")
+		w.wantSetAside(b, "saved")
+	})
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // straySuffix marks a file that contradicts the log. Such a file is ignored and never deleted.
-const straySuffix = ".stray"
+const straySuffix = tiers.StraySuffix
 
 // checkLineage discards a well-formed epoch checkpoint that the batches of segs contradict.
 func (p *opening) checkLineage(segs []*segment) error {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
-	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
 // Salvage reads the size bytes of a segment that holds the given offsets and may be corrupt. In
@@ -134,7 +133,7 @@ func (s *Snapshot) FilesOf(r Range) (*SegmentFiles, error) {
 	return f, err
 }
 
-const setAsideSuffix = logSuffix + ".damaged"
+const setAsideSuffix = tiers.DamagedSuffix
 
 // IsSetAside reports whether SetAside has kept the file of a segment that starts at base.
 func (l *Log) IsSetAside(base tiers.Offset) bool {
@@ -191,19 +190,13 @@ func (l *Log) truncatedBy(o tiers.Offset) savedSegments {
 }
 
 func (l *Log) saveIn(dir string, which savedSegments) error {
-	history := path.Join(dir, path.Base(l.dir))
-	err := l.Sync()
-	if err == nil {
-		err = fsys.MkdirAllSync(l.fs, history, dirPerm)
+	if err := l.Sync(); err != nil {
+		return err
 	}
-	if err == nil {
+	return fillAside(l.fs, dir, path.Join(dir, path.Base(l.dir)), func(history string) error {
 		name := func(base tiers.Offset) string { return path.Join(history, fileName(base, logSuffix)) }
-		err = l.save(which, history, name)
-	}
-	if err != nil {
-		return errors.Join(err, l.fs.RemoveAll(dir))
-	}
-	return nil
+		return l.save(which, history, name)
+	})
 }
 
 func (l *Log) save(which savedSegments, dir string, nameOf func(base tiers.Offset) string) (err error) {

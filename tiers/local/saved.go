@@ -3,15 +3,29 @@ package local
 import (
 	"errors"
 	"path"
-	"strings"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// IsSaved reports whether a file has bytes that a log has dropped, and has kept for an operator to examine.
-func IsSaved(name string) bool {
-	return strings.HasSuffix(name, straySuffix) || strings.HasSuffix(name, setAsideSuffix)
+// SavedFiles returns the paths of the saved files of a history in dir.
+func SavedFiles(files fsys.FS, dir string, gen tiers.HistoryGen) (paths []string, _ error) {
+	entries, err := files.ReadDir(genDir(dir, gen))
+	if err != nil && !isNotExist(err) {
+		return nil, err
+	}
+	for _, e := range entries {
+		if tiers.IsSaved(e.Name()) {
+			paths = append(paths, path.Join(genDir(dir, gen), e.Name()))
+		}
+	}
+	return paths, nil
+}
+
+// HasOnlySaved reports whether a history in dir is known to have no segment, as after KeepSaved.
+func HasOnlySaved(files fsys.FS, dir string, gen tiers.HistoryGen) bool {
+	bases, err := basesFrom(files, genDir(dir, gen), 0)
+	return err == nil && len(bases) == 0
 }
 
 // KeepSaved lets the saved files of a history outlast the deletion of a closed log in dir. If there are any, it calls
@@ -19,35 +33,30 @@ func IsSaved(name string) bool {
 func KeepSaved(
 	files fsys.FS, dir string, gen tiers.HistoryGen, setAside func(create func(dir string) error) error,
 ) error {
-	entries, err := files.ReadDir(genDir(dir, gen))
-	if err != nil && !isNotExist(err) {
+	saved, err := SavedFiles(files, dir, gen)
+	if len(saved) == 0 {
 		return err
 	}
-	var names []string
-	for _, e := range entries {
-		if IsSaved(e.Name()) {
-			names = append(names, e.Name())
-		}
-	}
-	if len(names) == 0 {
-		return nil
-	}
 	return setAside(func(aside string) error {
-		if err := linkAll(files, genDir(dir, gen), genDir(aside, gen), names); err != nil {
-			return errors.Join(err, files.RemoveAll(aside))
-		}
-		return nil
+		return fillAside(files, aside, genDir(aside, gen), func(history string) error {
+			for _, file := range saved {
+				if err := files.Link(file, path.Join(history, path.Base(file))); err != nil {
+					return err
+				}
+			}
+			return files.SyncDir(history)
+		})
 	})
 }
 
-func linkAll(files fsys.FS, from, to string, names []string) error {
-	if err := fsys.MkdirAllSync(files, to, dirPerm); err != nil {
-		return err
+// fillAside creates the directory of a history within a new one, and removes both unless fill succeeds.
+func fillAside(files fsys.FS, aside, history string, fill func(history string) error) error {
+	err := fsys.MkdirAllSync(files, history, dirPerm)
+	if err == nil {
+		err = fill(history)
 	}
-	for _, name := range names {
-		if err := files.Link(path.Join(from, name), path.Join(to, name)); err != nil {
-			return err
-		}
+	if err != nil {
+		return errors.Join(err, files.RemoveAll(aside))
 	}
-	return files.SyncDir(to)
+	return nil
 }

@@ -16,7 +16,6 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/selection"
 )
@@ -270,7 +269,7 @@ func (s *Service) dropFiles(ctx context.Context, t target) (out onDisk, err erro
 		err = errors.Join(err, unread, s.o.FS.SyncDir(dir+"/"+h.Name())) // a power failure must not bring a file back
 		for _, f := range files {
 			switch name := dir + "/" + h.Name() + "/" + f.Name(); {
-			case local.IsSaved(name):
+			case tiers.IsSaved(name):
 				out.Saved = append(out.Saved, name)
 			case strings.Contains(f.Name(), ".log") && (h.Name() != current || strings.HasSuffix(name, ".deleted")):
 				return out, waiting("%s is being deleted", name)

@@ -164,3 +164,22 @@ func TestFailedConsolidationBeginsWithTheRecoveryThatItsCauseAdvises(t *testing.
 		}
 	}
 }
+
+func TestAdviceCoversEachFileOfADirectoryBeforeItsRemoval(t *testing.T) {
+	const imports, verifies, keeps = "strandline import", "verify t/0 --deep", "if you need that topic"
+	for _, c := range []struct {
+		log  broker.AsideLog
+		want []string
+	}{
+		{broker.AsideLog{Topic: "t"}, []string{imports, "remove"}},
+		{broker.AsideLog{Topic: "t", HasSaved: true}, []string{imports, verifies, "remove"}},
+		{broker.AsideLog{Topic: "t", HasSaved: true, OnlySaved: true}, []string{verifies, "remove"}},
+		{broker.AsideLog{HasSaved: true, OnlySaved: true}, []string{keeps, "remove"}},
+	} {
+		got := Node{Broker: broker.Health{Aside: []broker.AsideLog{c.log}}}.Conditions()[0].Next
+		has := func(step client.Step, text string) bool { return strings.Contains(fmt.Sprint(step), text) }
+		if !slices.EqualFunc(got, c.want, has) {
+			t.Errorf("%+v: the steps are %v, want %q", c.log, got, c.want)
+		}
+	}
+}
