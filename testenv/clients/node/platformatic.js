@@ -1,6 +1,6 @@
 // @platformatic/kafka from the first topic to the last offset, against the broker
 // in STRANDLINE_TEST_BROKER. It speaks a few recent versions of each request only,
-// which older clients never use. No zstd: Node.js has it since 22.
+// which older clients never use.
 const assert = require('node:assert')
 const { Admin, Consumer, ListOffsetTimestamps, Producer, stringDeserializers, stringSerializers } = require('@platformatic/kafka')
 
@@ -12,7 +12,7 @@ const base = { clientId: 'platformatic', bootstrapBrokers: [process.env.STRANDLI
 async function produce () {
   const producer = new Producer({ ...base, serializers: stringSerializers, idempotent: true })
   const want = new Set()
-  for (const compression of ['none', 'gzip', 'snappy', 'lz4']) {
+  for (const compression of ['none', 'gzip', 'snappy', 'lz4', 'zstd']) {
     const messages = Array.from({ length: each }, (_, i) => ({ topic, key: `${i}`, value: `${compression} ${i}`, headers: { codec: compression } }))
     messages.forEach(m => want.add(m.value))
     await producer.send({ messages, compression, acks: -1 })
@@ -41,7 +41,7 @@ async function administer (admin, records) {
   assert.strictEqual(ends.partitions.reduce((n, p) => n + Number(p.offset), 0), records)
   const [group] = await admin.listConsumerGroupOffsets({ groups: [groupId] })
   assert.strictEqual(group.topics[0].partitions.reduce((n, p) => n + Number(p.committedOffset), 0), records)
-  assert.strictEqual((await admin.describeGroups({ groups: [groupId] })).get(groupId).state, 'EMPTY')
+  assert.strictEqual((await admin.describeGroups({ groups: [groupId] })).get(groupId).state, 'Empty')
   const dirs = await admin.describeLogDirs({ topics: [{ name: topic, partitions: [0, 1, 2] }] })
   assert.strictEqual(dirs[0].results[0].topics[0].partitions.length, 3)
   await admin.deleteRecords({ topics: [{ name: topic, partitions: [{ partition: 0, offset: -1n }] }] })
