@@ -26,7 +26,7 @@ func TestCheckDetectsFaults(t *testing.T) {
 		two + "expect: {expire: 1, offload: 0..1}": "1 has two expected results, expire and offload",
 		two + "envelope: {cut: {ER4: 0}}":          "segment 0: the policy's action keep is blocked by nothing, but the test case expects it to be blocked by ER4",
 		two + "error: E_STATUS":                    "the policy succeeded, but the case expects the error E_STATUS",
-		two + "settings: {do: {1: end}}":           "cannot be converted to JSON",
+		two + "settings: {do: .nan}":               "cannot be converted to JSON",
 		"segments: [{first_age: 1d}]":              `require "needs"`,
 		"records: [{key: a}]":                      "not a compaction policy",
 		"records: [{key: a}]\nerror: E_CONFIG":     "expects the error E_CONFIG, but",
