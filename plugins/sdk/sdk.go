@@ -63,13 +63,14 @@ func (l Language) SDK() map[string]string {
 const (
 	goMod = `module policy
 
-go 1.24
+go 1.27.0
 
 require github.com/strandline-io/strandline v0.0.0
 
 // The policy and its libraries use this copy of the SDK. "strandline policy update-sdk" updates it.
 replace github.com/strandline-io/strandline => ./sdk
 `
+	// Projects of earlier releases declare Go 1.24, and cannot depend on a module that requires a later version.
 	sdkGoMod = "module github.com/strandline-io/strandline\n\ngo 1.24\n"
 )
 

@@ -66,6 +66,7 @@ func (p Project) compile(ctx context.Context, out string) error {
 		return p.run(ctx, tool{names: []string{"go"}, install: "see https://go.dev/doc/install"}, []string{"GOOS=wasip1", "GOARCH=wasm", "GOFLAGS=", "GOWORK=off"},
 			"build", "-trimpath", "-buildvcs=false", "-buildmode=c-shared", "-ldflags=-s -w", "-o", out, ".")
 	case "c":
+		// There is no -std flag, because the keywords of C23 would break existing policies that use them as names.
 		return p.run(ctx, tool{names: []string{"clang"}, install: "apt-get install clang lld", also: []string{"wasm-ld"}}, nil,
 			"--target=wasm32", "-mbulk-memory", "-O2", "-ffreestanding", "-nostdlib", "-Wall", "-Wl,--no-entry", "-o", out, p.Language.Source)
 	case "as":

@@ -9,6 +9,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strings"
 )
 
 const (
@@ -16,40 +18,56 @@ const (
 	sdkCrate      = "sdk/lib.rs"
 	sdkDependency = `strandline-tlp = { path = "sdk" }` + "\n"
 	rustTarget    = "wasm32-unknown-unknown"
-	installRust   = "apt-get install cargo rustc libstd-rust-dev-wasm32 lld, or with rustup: rustup target add " + rustTarget
+	installRust   = "rustup update && rustup target add " + rustTarget
+
+	// The SDK and the projects of earlier releases stay on this edition, so that their compilers still work.
+	firstEdition   = "2021"
+	currentEdition = "2024"
+	currentRust    = `edition = "` + currentEdition + `"` + "\n" + `rust-version = "1.100"` + "\n"
 )
 
 // compileRust builds with cargo. It falls back to rustc if the project has no Cargo.toml, or if
 // cargo is not installed and Cargo.toml is still the generated one.
 func (p Project) compileRust(ctx context.Context, out string) error {
-	// A rustup toolchain may be first in PATH and lack the target that the system's has.
-	rustc := tool{names: []string{"rustc", "/usr/bin/rustc"}, try: []string{"--print", "target-libdir", "--target", rustTarget}, install: installRust}
+	manifest, err := os.ReadFile(filepath.Join(p.Dir, cargoManifest))
+	if err != nil && p.has(cargoManifest) {
+		return err
+	}
+	edition := firstEdition
+	if bytes.Contains(manifest, []byte(currentRust)) {
+		edition = currentEdition
+	}
+	// A rustup toolchain may be first in PATH and lack the target that the system's has. The system's may be too
+	// old for the edition.
+	rustc := tool{
+		names:   []string{"rustc", "/usr/bin/rustc"},
+		try:     []string{"--print", "target-libdir", "--target", rustTarget, "--edition", edition},
+		install: installRust,
+	}
+	compiler, err := rustc.find(ctx, p.Dir)
+	if err != nil {
+		return err
+	}
 	if p.has(cargoManifest) {
-		compiler, err := rustc.find(ctx, p.Dir)
-		if err != nil {
-			return err
-		}
 		// The cargo of another toolchain may pass flags that this compiler does not know.
 		if cargo, err := exec.LookPath(filepath.Join(filepath.Dir(compiler), "cargo")); err == nil {
 			return p.cargoBuild(ctx, cargo, compiler, out)
 		}
-		text, err := os.ReadFile(filepath.Join(p.Dir, cargoManifest))
-		if err != nil {
-			return err
-		}
-		generated := p.Language.Project(p.Manifest.Name)[cargoManifest]
-		if string(text) != generated && string(text)+sdkDependency != generated { // earlier releases lack that line
+		if !slices.Contains(p.generatedManifests(), string(manifest)) {
 			return MissingTool{"cargo", installRust}
 		}
 	}
-	rustc.also, rustc.install = []string{"wasm-ld"}, installRust+" and apt-get install lld"
-	compile := func(args ...string) error {
-		common := []string{"--target", rustTarget, "--edition", "2021", "-O", "-C", "panic=abort"}
+	compile := func(edition string, args ...string) error {
+		common := []string{"--target", rustTarget, "--edition", edition, "-O", "-C", "panic=abort"}
 		return p.run(ctx, rustc, nil, append(common, args...)...)
 	}
 	args := []string{
-		"--crate-type", "cdylib", "-C", "strip=debuginfo", "-C", "linker=wasm-ld", "-C", "link-arg=-zstack-size=65536",
+		"--crate-type", "cdylib", "-C", "strip=debuginfo", "-C", "link-arg=-zstack-size=65536",
 		"-o", out, p.Language.Source,
+	}
+	if !p.hasRustLinker(ctx, compiler) {
+		rustc.also, rustc.install = []string{"wasm-ld"}, "apt-get install lld"
+		args = append(args, "-C", "linker=wasm-ld")
 	}
 	if p.has(sdkCrate) {
 		relative, err := p.relativePathsFlag()
@@ -57,12 +75,32 @@ func (p Project) compileRust(ctx context.Context, out string) error {
 			return err
 		}
 		library := filepath.Join(filepath.Dir(out), "libtlp.rlib")
-		if err := compile("--crate-type", "rlib", "--crate-name", "tlp", relative, "-o", library, sdkCrate); err != nil {
+		err = compile(firstEdition, "--crate-type", "rlib", "--crate-name", "tlp", relative, "-o", library, sdkCrate)
+		if err != nil {
 			return err
 		}
 		args = append(args, "--extern", "tlp="+library)
 	}
-	return compile(args...)
+	return compile(edition, args...)
+}
+
+// hasRustLinker reports whether the toolchain includes a linker, as those of rustup do. The system's wasm-ld may be
+// too old for their standard library.
+func (p Project) hasRustLinker(ctx context.Context, rustc string) bool {
+	probe := exec.CommandContext(ctx, rustc, "--print", "target-libdir")
+	probe.Dir = p.Dir
+	libraries, err := probe.Output()
+	if err == nil {
+		_, err = exec.LookPath(filepath.Join(strings.TrimSpace(string(libraries)), "..", "bin", "rust-lld"))
+	}
+	return err == nil
+}
+
+// generatedManifests returns each Cargo.toml that this release or an earlier one has generated.
+func (p Project) generatedManifests() []string {
+	current := p.Language.Project(p.Manifest.Name)[cargoManifest]
+	earlier := strings.Replace(current, currentRust, `edition = "`+firstEdition+`"`+"\n", 1)
+	return []string{current, earlier, strings.TrimSuffix(earlier, sdkDependency)}
 }
 
 // relativePathsFlag returns the flag of rustc that keeps the project's directory out of the SDK's panic messages.
