@@ -55,7 +55,7 @@ s3srv:
 test:
 	@GO='$(GO)' ALL='$(ALL)' .ci/test $(filter-out ./...,$(PKGS))
 
-# Needs Node.js 20 and Chromium.
+# Needs Node.js 26 and Chromium.
 console: console-lint console-test
 
 $(CONSOLE)/node_modules: $(CONSOLE)/package-lock.json
@@ -99,8 +99,10 @@ tools:
 	@curl --json {} --version >/dev/null 2>&1 && command -v minio >/dev/null || \
 	  echo "skipped: the quick start test; to run it: install curl 7.82 or later, and minio-server from conda-forge"
 	@command -v clang >/dev/null 2>&1 && command -v wasm-ld >/dev/null 2>&1 || echo "skipped: policies in C; to run them: apt-get install clang lld"
-	@for rustc in rustc /usr/bin/rustc; do [ -d "$$($$rustc --print target-libdir --target wasm32-unknown-unknown 2>/dev/null)" ] && exit; done; \
-	  echo "skipped: policies in Rust; to run them: apt-get install cargo rustc libstd-rust-dev-wasm32 lld"
+	@[ -d "$$(rustc --print target-libdir --target wasm32-unknown-unknown --edition 2024 2>/dev/null)" ] || \
+	  echo "skipped: policies in Rust; to run them: install Rust 1.100, then rustup target add wasm32-unknown-unknown"
+	@[ -d "$$(/usr/bin/rustc --print target-libdir --target wasm32-unknown-unknown 2>/dev/null)" ] || \
+	  echo "skipped: policies with Debian's Rust; to run them: apt-get install cargo libstd-rust-dev-wasm32 lld"
 	@ls -d /usr/share/cargo/registry/serde_json-1* >/dev/null 2>&1 || echo "skipped: the example policy in Rust; to run it: apt-get install librust-serde-json-dev"
 	@command -v asc >/dev/null 2>&1 || echo "skipped: policies in AssemblyScript; to run them: npm install --global assemblyscript@0.28"
 	@command -v initdb >/dev/null 2>&1 || ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || echo "skipped: the PostgreSQL store and clusters of real processes; to run them: apt-get install postgresql"
@@ -109,7 +111,7 @@ tools:
 	@for tool in actionlint pytest docker-compose helm kubernetes-validate promtool; do command -v $$tool >/dev/null || \
 	  echo "skipped: checking deployment files with $$tool; to run it: .ci/validators DIR, then add DIR/bin to PATH"; done
 	@command -v systemd-analyze >/dev/null || echo "skipped: checking the systemd unit; to run it: apt-get install systemd"
-	@echo "skipped: the web console's browser tests, which need Chromium and Node.js 20; to run them: make console"
+	@echo "skipped: the web console's browser tests, which need Chromium and Node.js 26; to run them: make console"
 	@echo "skipped: deployments and power cuts in a virtual machine; to run them: make machine"
 	@echo "skipped: test suites of third-party clients, which take minutes; to run them: make clients"
 
@@ -126,13 +128,13 @@ fuzz:
 bench: s3srv
 	$(GO) test -run '^$$' -bench . -benchmem $(PKGS)
 
-# Compares throughput with Apache Kafka, and rewrites the tables and chart. Needs Java 17, Maven, PostgreSQL,
+# Compares throughput with Apache Kafka, and rewrites the tables and chart. Needs Java 25, Maven 3.10, PostgreSQL,
 # and an idle machine for most of an hour.
 bench-peers:
 	testenv/clients/install java tiered
 	STRANDLINE_TEST_COMPAT=docs/reference/benchmarks.md $(GO) test -v -run '^$$' -bench Peers -benchtime 1x -timeout 90m ./testenv/clients/compat
 
-# Needs a C compiler, Node.js 20, Python 3 with venv, Java 17 and Maven.
+# Needs a C compiler, Node.js 26, Python 3.15, Java 25 and Maven 3.10.
 clients:
 	testenv/clients/install
 	STRANDLINE_TEST_CLIENTS=1 $(GO) test -count=1 -timeout 20m -run '^TestClients' ./testenv/clients ./testenv/clients/compat
@@ -141,7 +143,7 @@ clients:
 stores:
 	STRANDLINE_TEST_STORES=1 $(GO) test -count=1 -parallel 8 -timeout 1h ./testenv/stores
 
-# Needs a JDK 17, Maven, Node.js 20 and Python 3 with venv.
+# Needs a JDK 25, Maven 3.10, Node.js 26, Python 3.15 and, for Quix Streams, Python 3.14.
 compat:
 	testenv/clients/install node python java ecosystem
 	STRANDLINE_TEST_COMPAT=docs/reference/compatibility.md $(GO) test -count=1 -timeout 90m -v ./testenv/clients/compat
