@@ -39,8 +39,10 @@ type Mesh struct {
 func New(o Options) *Mesh {
 	var protocols http.Protocols
 	protocols.SetUnencryptedHTTP2(true) // TLS, if any, is below
+	// Only a whole frame counts as a sign of life, so a large one would end the connection on a slow link.
+	limits := &http.HTTP2Config{SendPingTimeout: o.Timeout / 2, PingTimeout: o.Timeout / 2, MaxReadFrameSize: 16 << 10}
 	return &Mesh{o: o, transport: &http.Transport{
-		Protocols: &protocols, HTTP2: &http.HTTP2Config{SendPingTimeout: o.Timeout / 2, PingTimeout: o.Timeout / 2},
+		Protocols: &protocols, HTTP2: limits,
 		IdleConnTimeout: time.Minute, DisableCompression: true,
 		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
 			host, _, _ := net.SplitHostPort(address)
