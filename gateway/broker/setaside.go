@@ -65,15 +65,17 @@ type AsideLog struct {
 	Topic     string // its name, if Health has found it in the catalog
 	Dir       string
 	History   tiers.HistoryGen // 0 if it is unknown
+	From      tiers.Offset     // where its first segment begins, or NoOffset
 	// HasSaved means that it has files which an import does not read, and OnlySaved that it has no others.
 	HasSaved, OnlySaved bool
 }
 
 func (h *host) describeAside(id tiers.PartitionID, dir string) AsideLog {
 	history, _, _ := local.Newest(h.o.FS, dir) // an unreadable log is listed all the same
-	saved, _ := local.SavedFiles(h.o.FS, dir, history)
-	l := AsideLog{Partition: id, Dir: dir, History: history, HasSaved: len(saved) > 0}
-	l.OnlySaved = l.HasSaved && local.HasOnlySaved(h.o.FS, dir, history)
+	from, unlisted := local.FirstBase(h.o.FS, dir, history)
+	saved, _ := local.SavedFiles(h.o.FS, dir, history) // an import names them too
+	l := AsideLog{Partition: id, Dir: dir, History: history, From: from, HasSaved: len(saved) > 0}
+	l.OnlySaved = l.HasSaved && from == tiers.NoOffset && unlisted == nil
 	return l
 }
 

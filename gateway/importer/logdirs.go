@@ -201,10 +201,11 @@ func (d *LogDirs) scanTopic(
 
 // newest scans a partition's replicas and returns the one that Kafka would have kept: the longest of
 // those in the newest leader epoch. The others are shorter, or have diverged and would be truncated.
-// The result has the highest checkpointed high watermark of all. A checkpoint lags, so after a crash
-// acknowledged records can lie above it.
+// The result has the saved files and the highest checkpointed high watermark of all. A checkpoint lags, so after a
+// crash acknowledged records can lie above it.
 func (d *LogDirs) newest(ctx context.Context, replicas []replica) (best replica, log *partitionLog, _ error) {
 	highest := slices.MaxFunc(replicas, func(a, b replica) int { return cmp.Compare(a.highWatermark, b.highWatermark) })
+	var saved []string
 	for _, r := range replicas {
 		durable := r.highWatermark
 		if durable == tiers.NoOffset {
@@ -212,6 +213,7 @@ func (d *LogDirs) newest(ctx context.Context, replicas []replica) (best replica,
 		}
 		l, err := scanLog(ctx, r.path, durable)
 		if err == nil {
+			saved = append(saved, l.saved...)
 			var elected tiers.LeaderEpoch
 			_, elected, err = readEpochs(r.path)
 			l.epoch = max(l.epoch, elected) // a new leader need not have written anything
@@ -225,7 +227,7 @@ func (d *LogDirs) newest(ctx context.Context, replicas []replica) (best replica,
 			best, log = r, l
 		}
 	}
-	best.highWatermark = highest.highWatermark
+	best.highWatermark, log.saved = highest.highWatermark, saved
 	return best, log, nil
 }
 

@@ -399,7 +399,7 @@ func TestMoveKeepsTheOnlyCopyOfALostUpload(t *testing.T) {
 			w.must(c.reassign(p, c.id))
 			if elected {
 				w.await("the condition", func() bool { return a.shows("logs-set-aside") })
-				w.must(containing(checked(a.conditions())(w), "(t/0)"))
+				w.must(containing(checked(a.conditions())(w), "(t/0 from offset 0)"))
 				w.wantSetAside(a, "middle")
 				return
 			}

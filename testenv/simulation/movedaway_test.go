@@ -214,7 +214,7 @@ func TestMoveKeepsTheFilesThatAReplicaHasSaved(t *testing.T) {
 				w.require(!b.stores("old"), "the confirmed records were kept too")
 				w.await("the condition", func() bool { return b.shows("logs-set-aside") })
 				advice := checked(b.conditions())(w)
-				w.must(containing(advice, "verify t/0 --deep"))
+				w.must(containing(advice, "(t/0, only saved files)", "verify --deep"))
 				w.require(containing(advice, "strandline import") != nil, "an import would copy nothing: %v", advice)
 				w.wantSetAside(b, "saved")
 			})

@@ -22,10 +22,13 @@ func SavedFiles(files fsys.FS, dir string, gen tiers.HistoryGen) (paths []string
 	return paths, nil
 }
 
-// HasOnlySaved reports whether a history in dir is known to have no segment, as after KeepSaved.
-func HasOnlySaved(files fsys.FS, dir string, gen tiers.HistoryGen) bool {
+// FirstBase returns the base offset of the first segment of a history in dir, or NoOffset if it has none.
+func FirstBase(files fsys.FS, dir string, gen tiers.HistoryGen) (tiers.Offset, error) {
 	bases, err := basesFrom(files, genDir(dir, gen), 0)
-	return err == nil && len(bases) == 0
+	if len(bases) == 0 {
+		return tiers.NoOffset, err
+	}
+	return bases[0], err
 }
 
 // KeepSaved lets the saved files of a history outlast the deletion of a closed log in dir. If there are any, it calls

@@ -166,7 +166,7 @@ func TestFailedConsolidationBeginsWithTheRecoveryThatItsCauseAdvises(t *testing.
 }
 
 func TestAdviceCoversEachFileOfADirectoryBeforeItsRemoval(t *testing.T) {
-	const imports, verifies, keeps = "strandline import", "verify t/0 --deep", "if you need that topic"
+	const imports, verifies = "strandline import", "verify --deep"
 	for _, c := range []struct {
 		log  broker.AsideLog
 		want []string
@@ -174,12 +174,21 @@ func TestAdviceCoversEachFileOfADirectoryBeforeItsRemoval(t *testing.T) {
 		{broker.AsideLog{Topic: "t"}, []string{imports, "remove"}},
 		{broker.AsideLog{Topic: "t", HasSaved: true}, []string{imports, verifies, "remove"}},
 		{broker.AsideLog{Topic: "t", HasSaved: true, OnlySaved: true}, []string{verifies, "remove"}},
-		{broker.AsideLog{HasSaved: true, OnlySaved: true}, []string{keeps, "remove"}},
 	} {
 		got := Node{Broker: broker.Health{Aside: []broker.AsideLog{c.log}}}.Conditions()[0].Next
 		has := func(step client.Step, text string) bool { return strings.Contains(fmt.Sprint(step), text) }
 		if !slices.EqualFunc(got, c.want, has) {
 			t.Errorf("%+v: the steps are %v, want %q", c.log, got, c.want)
 		}
+	}
+}
+
+func TestLogsThatAreSetAsideAreNamedBeforeSavedFiles(t *testing.T) {
+	logs := slices.Repeat([]broker.AsideLog{{Dir: "s", Topic: "t", HasSaved: true, OnlySaved: true}}, namedAside)
+	logs = append(logs, broker.AsideLog{Dir: "a", Topic: "t", From: 5}, broker.AsideLog{Dir: "b", From: -1})
+	got := asideCause(logs, nil)
+	if !strings.Contains(got, ": a (t/0 from offset 5), b (unknown topic), s (t/0, only saved files), ") ||
+		!strings.HasSuffix(got, ", and 2 more") {
+		t.Error(got)
 	}
 }

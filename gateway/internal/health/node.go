@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -113,38 +112,9 @@ func (n Node) judgeDisk(l *list) {
 			", so no writes are acknowledged", recheck("repair the disk with the help of dmesg and SMART"))
 	}
 	if len(h.Aside) > 0 {
-		cause := fmt.Sprintf("a rollback, a recovery, a move or an accepted loss has set aside %s, which may have records "+
-			"that nothing else has, including %s", human.Count(len(h.Aside), "log"), h.Aside[0].Dir)
-		if first := h.Aside[0]; first.Topic != "" {
-			cause += fmt.Sprintf(" (%s/%d)", first.Topic, first.Partition.Index)
-		}
-		if purged := h.RevertedPurges; len(purged) > 0 {
-			cause += fmt.Sprintf("; the purge of %s is undone, including %s, so the purged records are served again",
-				human.Count(len(purged), "partition"), purged[0])
-		}
-		l.add(LogsSetAside, cause, asideSteps(h.Aside)...)
+		l.add(LogsSetAside, asideCause(h.Aside, h.RevertedPurges), asideSteps(h.Aside)...)
 	}
 	l.addEach(WritesDelayed, n.DelayedWrites, recheck("raise copy.workers or the bucket's rate limits, or grow the disk"))
-}
-
-// asideSteps advises the removal of a directory only after a step that covers each kind of file in it.
-func asideSteps(logs []broker.AsideLog) (steps []client.Step) {
-	if slices.ContainsFunc(logs, func(l broker.AsideLog) bool { return !l.OnlySaved }) {
-		steps = append(steps, recheck("to keep a log's records, choose an unused topic name, copy the subdirectory h1, "+
-			"or a later one after a purge, to DIR/TOPIC-N for partition N, and run "+
-			"`strandline import TOPIC --log-dir DIR --yes`"))
-	}
-	if i := slices.IndexFunc(logs, func(l broker.AsideLog) bool { return l.HasSaved }); i >= 0 {
-		text := "an import does not read .stray and .damaged files, as in " + logs[i].Dir + "; they can be the last " +
-			"copy of damaged records, so keep them "
-		if l := logs[i]; l.Topic == "" {
-			steps = append(steps, recheck(text+"if you need that topic"))
-		} else {
-			steps = append(steps, runOn(text+"until this check passes for their partition", "verify",
-				argument(tiers.TopicPartition{Topic: l.Topic, Partition: l.Partition.Index}), "--deep"))
-		}
-	}
-	return append(steps, recheck("then remove each directory"))
 }
 
 func diskFull() []client.Step {
