@@ -19,6 +19,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/partition"
 )
 
 // identityFile ties a data directory to one node of a cluster. docs/internals/format/checkpoints.md has the format.
@@ -88,6 +89,9 @@ func (n *Node) describeDisk(ctx context.Context) (cluster.Disk, error) {
 	}
 	disk.CreatedAt = func(id tiers.PartitionID, gen tiers.HistoryGen) (time.Time, error) {
 		return local.CreatedAt(n.d.FS, broker.PartitionDir(n.c.DataDir, id), gen)
+	}
+	disk.MarkAdded = func(id tiers.PartitionID, gen tiers.HistoryGen) error {
+		return partition.MarkAdded(n.d.FS, broker.PartitionDir(n.c.DataDir, id), gen)
 	}
 	disk.SetAside, disk.SetNewerAside = n.setReplicaAside, n.setNewerLogsAside
 	disk.Adopt = func(topics []control.Topic, outdated bool) error {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
@@ -95,27 +96,129 @@ func TestMovedLogOutlastsTwoLosses(t *testing.T) {
 	}
 }
 
-// The failed start has replaced the claim that showed which recoveries the directory had missed.
+// failingStart makes a node fail after it has replaced the claim that showed which recoveries its disk had missed.
+type failingStart struct{ broken atomic.Bool }
+
+func (f *failingStart) intercept(_ *machine, d *gateway.Deps) {
+	if f.broken.Load() {
+		disk := fsys.NewFaulty(d.FS)
+		disk.Add(fsys.Fault{Kinds: fsys.OpStat, Name: "partition.metadata", Sticky: true, Err: syscall.EIO})
+		d.FS = disk
+	}
+}
+
+func (f *failingStart) of(m *machine) {
+	f.broken.Store(true)
+	m.refusesToStart("check for a lost reassignment")
+	f.broken.Store(false)
+}
+
 func TestMovedLogOutlastsAFailedStart(t *testing.T) {
 	for _, absence := range []string{"stopped", "unmounted"} {
 		t.Run(absence, func(t *testing.T) {
-			var broken atomic.Bool
-			breakDisk := func(_ *machine, d *gateway.Deps) {
-				if broken.Load() {
-					disk := fsys.NewFaulty(d.FS)
-					disk.Add(fsys.Fault{Kinds: fsys.OpStat, Name: "partition.metadata", Sticky: true, Err: syscall.EIO})
-					d.FS = disk
-				}
-			}
-			directedAfter(t, intercepting(breakDisk), func(w *world, a, _, c *machine) {
+			var fail failingStart
+			directedAfter(t, intercepting(fail.intercept), func(w *world, a, _, c *machine) {
 				p := w.loseMove(settings{}, "both")
 				w.loseAndRecover(a, "both", w.runWithoutLastDisk(absence))
-				broken.Store(true)
-				c.refusesToStart("check for a lost reassignment")
-				broken.Store(false)
+				fail.of(c)
 				w.startInTurn(0, 1, 2)
 				w.wantRecovered(p, c, "old", "new")
 			})
 		})
 	}
+	t.Run("between the recoveries", func(t *testing.T) {
+		var fail failingStart
+		directedAfter(t, intercepting(fail.intercept), func(w *world, a, _, c *machine) {
+			p := w.loseMove(settings{}, "both")
+			fail.of(c)
+			w.loseAndRecover(a, "bucket", w.runWithoutLastDisk("stopped"))
+			w.startInTurn(0, 1, 2)
+			w.wantRecovered(p, c, "old", "new")
+		})
+	})
+}
+
+func TestFailedStartOfAnOldVolumeAddsNoLeftoverOfTheCurrentOne(t *testing.T) {
+	var fail failingStart
+	directedAfter(t, intercepting(fail.intercept), func(w *world, a, _, c *machine) {
+		moved := w.createOn("moved", nil, a)
+		backup := w.firstRound(a)
+		w.moveAndWrite(moved, a, c)
+		w.stopNodes(w.machines...)
+		w.loseAndRecover(a, "both", backup)
+		mountOld := w.unmount(c)
+		w.startInTurn(0, 1, 2)
+		p := w.moveFromCrashedNode(a, c)
+		mountCurrent := w.unmount(c)
+		mountOld(c)
+		fail.of(c)
+		mountCurrent(c)
+		w.stopNodes(a)
+		w.wipeNodes(a)
+		w.startInTurn(0, 2)
+		w.equal(p.row().Replicas, []tiers.NodeID{1})
+	})
+}
+
+// The last node stays away, and the database knows of the move away from the second one.
+func TestAwaitedNodeAddsNoLeftoverOfAnother(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		w.createOn("earlier", nil, a)
+		backup := w.firstRound(a)
+		w.stopNodes(w.machines...)
+		w.loseAndRecover(a, "both", backup)
+		w.startInTurn(0, 1)
+		p := w.createOld(settings{}, a, b)
+		w.crashNodes(b)
+		w.sleep(3 * lease) // during a recovery, only an offline replica can leave
+		w.keepOnly(p, a)
+		backup = w.firstRound(a)
+		w.stopNodes(a)
+		w.loseAndRecover(a, "bucket", backup)
+		w.startInTurn(1, 0, 2)
+		w.equal(p.row().Replicas, []tiers.NodeID{1})
+	})
+}
+
+// Nothing is written between the recoveries, so no offset shows that the operator has given up the last node's records.
+func TestSecondRecoveryRevivesNoLogThatWasGivenUp(t *testing.T) {
+	for _, step := range []string{"remove", "elect"} {
+		for _, second := range []string{"bucket", "database"} {
+			t.Run(step+","+second, func(t *testing.T) {
+				cluster.playEachStorage(t, func(w *world, configs settings) {
+					w.start()
+					a, b, c := w.machines[0], w.machines[1], w.machines[2]
+					p := w.loseMove(configs, "both")
+					w.startInTurn(0, 1)
+					if step == "remove" {
+						w.must(a.admin().RemoveNode(w.ctx, c.id))
+					} else {
+						w.must(a.electIn("t"))
+					}
+					w.sleep(time.Minute)
+					backup := w.round()
+					w.crashNodes(a, b)
+					w.loseAndRecover(a, second, backup)
+					w.startInTurn(2, 0, 1)
+					w.equal(p.row().Replicas, []tiers.NodeID{1})
+					w.produce(p, "next")
+					w.wantValues(p, "old", "next")
+					w.wantSetAside(c, "new")
+				})
+			})
+		}
+	}
+}
+
+// The old replica has become a later leader while the volume was unmounted, and wins the second election too.
+func TestAddedLogKeepsACopyOfWhatItTruncates(t *testing.T) {
+	directed(t, func(w *world, a, _, c *machine) {
+		p := w.loseMove(settings{}, "both")
+		w.withEmptyDisks(c)
+		w.loseAndRecover(a, "database", nil)
+		w.startInTurn(0, 1, 2)
+		w.produce(p, "next")
+		w.wantValues(p, "old", "next")
+		w.wantSetAside(c, "new")
+	})
 }

@@ -113,7 +113,7 @@ func TestVolumesThatReturnKeepAMovedLog(t *testing.T) {
 
 // The old replica has answered with its real disk and the new one with an empty one, so the old one is a later leader.
 func TestVolumeThatReturnsToALaterLeaderKeepsACopyOfAMovedLog(t *testing.T) {
-	directed(t, func(w *world, a, _, c *machine) {
+	directed(t, func(w *world, _, _, c *machine) {
 		p := w.loseMove(settings{}, "both")
 		w.withEmptyDisks(c)
 		w.startInTurn(2, 0, 1)

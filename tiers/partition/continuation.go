@@ -61,6 +61,7 @@ type continuationState struct {
 	Followed int64 `json:"followed,omitempty"` // the last Rollbacks.needingProof that noteFollowed has recorded
 	Classic  int64 `json:"classic,omitempty"`  // the last Rollbacks.Possible that applyPrecaution has handled
 	Returned int64 `json:"returned,omitempty"` // the last Rollbacks.Returned that has set Before
+	Added    bool  `json:"added,omitempty"`    // see MarkAdded; the next opening replaces it with Before
 	// Before is where a classic log ended when it became the leader's after a certain rollback. The other replicas count
 	// as in sync without those records, so one of them can take over before it has copied them. It is also set for a
 	// follower whose last records no other copy had, and for a log whose directory has returned (see Rollbacks).
@@ -83,6 +84,17 @@ func DoubtLog(files fsys.FS, dir string, gen tiers.HistoryGen) error {
 		return err
 	}
 	c.Kept = true
+	return local.WriteContinuationCheckpoint(files, dir, gen, c)
+}
+
+// MarkAdded makes a classic history in a partition's directory, which must not be open, keep a copy of the present
+// records that it truncates. It is for a log that a recovery adds to the replicas, and would otherwise set aside.
+func MarkAdded(files fsys.FS, dir string, gen tiers.HistoryGen) error {
+	var c continuationState
+	if corrupt, err := local.ReadContinuationCheckpoint(files, dir, gen, &c); err != nil || corrupt {
+		return err // an opening treats a corrupt checkpoint with more caution than a new one
+	}
+	c.Added = true
 	return local.WriteContinuationCheckpoint(files, dir, gen, c)
 }
 

@@ -74,11 +74,12 @@ func (s *state) uncomparedRollback(o opening) (bool, error) {
 
 // noteReturned makes the classic log of a directory that has returned keep a copy of what it truncates. A recovery may
 // have elected the empty replica of an unmounted volume, although no operator has accepted the loss of those records.
+// The same holds for a log that was added to the replicas, since earlier elections have not asked it.
 func (s *state) noteReturned(r Rollbacks) {
-	if s.continued.Returned >= r.Returned {
+	if s.continued.Returned >= r.Returned && !s.continued.Added {
 		return
 	}
-	s.continued.Returned, s.continued.Before = r.Returned, s.local.LogEnd()
+	s.continued.Returned, s.continued.Added, s.continued.Before = r.Returned, false, s.local.LogEnd()
 	if err := s.local.SetContinuationCheckpoint(s.continued); err != nil { // the next opening repeats it
 		s.log.Warn("failed to record that the local log has returned", "err", err)
 	}

@@ -31,6 +31,8 @@ type Disk struct {
 	LastPurge func(tiers.PartitionID) (Purge, bool, error)
 	// CreatedAt is local.CreatedAt of a replica's directory, and may be nil.
 	CreatedAt func(tiers.PartitionID, tiers.HistoryGen) (time.Time, error)
+	// MarkAdded is partition.MarkAdded of a replica's directory. It is set if CreatedAt is.
+	MarkAdded func(tiers.PartitionID, tiers.HistoryGen) error
 	// SetNewerAside renames the directories that the node would delete although their leader epochs are later than the
 	// database's, less the skipped ones. It precedes the Witness that covers those gaps, and may be nil.
 	SetNewerAside func(ctx context.Context, skipped tiers.LeaderEpoch) error
@@ -190,7 +192,7 @@ func (m *Member) register(ctx context.Context, disk Disk, claim *compare.Claim) 
 		if err := s.admit(n, disk, m.process); err != nil {
 			return err
 		}
-		s.noteMissed(n, disk, claim)
+		s.noteMissed(*n, disk, claim)
 		n.Process, n.Rack, n.Version, n.Applied = m.process, m.o.Rack, m.o.Version, Progress{}
 		n.IdleSince = cmp.Or(n.IdleSince, n.Renewed)
 		n.Renewed, n.Lease, n.Confirmed = s.record.Now, m.o.Lease, s.Verified
@@ -254,7 +256,7 @@ func (m *Member) openSession(ctx context.Context, disk Disk) (err error) {
 		m.o.Log.Error("the control database is older than this node's data directory; logs that do not fit it are " +
 			"set aside, and `strandline status` shows them")
 	}
-	if until, outdated := assignedUntil(previous, rolledBack); outdated {
+	if until, outdated := m.State().assignedUntil(disk, previous, rolledBack); outdated {
 		if err := m.awaitNewerLogs(ctx, disk, previous, topics, rolledBack); err != nil {
 			return err
 		}

@@ -5,27 +5,19 @@ package cluster
 // is elected before every node has had that chance (N14).
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
-	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/tiers"
 )
-
-// Assignments dates the replica assignments that a recovery or a rollback has restored.
-type Assignments struct {
-	// After is their time, or zero if it is unknown.
-	After time.Time `json:"after,omitzero"`
-	// Rev takes the place of After for a bucket alone. It is the last revision there.
-	Rev control.Rev `json:"rev,omitempty"`
-}
 
 // LostMoves describes the reassignments that the database may lack. Release 0.6.0 drops it.
 type LostMoves struct {
 	Assignments // with which a recovery has filled the database
+	// Missed has older assignments for single nodes, whose disks the database has not seen since those.
+	Missed map[tiers.NodeID]Missed `json:"missed,omitempty"`
 	// Returned is when a node last replaced its directory with one that had missed a recovery. The other nodes may have
 	// run without their volumes too, so their earlier starts no longer count.
 	Returned time.Time `json:"returned,omitzero"`
@@ -44,24 +36,10 @@ func (s *State) PossibleHolders() []tiers.NodeID {
 	})
 }
 
-// CompleteUntil returns the time up to which the database knows every reassignment. It stays behind Claim.Ran while
-// there are PossibleHolders, so that another recovery adds the logs that this one would have added.
-func (s *State) CompleteUntil() time.Time {
-	times := []time.Time{time.UnixMilli(s.Claim.Ran)}
-	for _, id := range s.PossibleHolders() {
-		if n := s.Node(id); n != nil && n.Disk != "" {
-			times = append(times, cmp.Or(n.IdleSince, n.Renewed))
-		} else {
-			times = append(times, cmp.Or(s.LostMoves.After, s.Claim.Since))
-		}
-	}
-	return slices.MinFunc(times, time.Time.Compare).UTC()
-}
-
 // awaitHolders adds the nodes that the database or a newer directory knows to LostMoves. previous is the entry of
 // the directory's node from before this start.
 func (s *State) awaitHolders(disk Disk, previous Node) {
-	if previous.Disk != "" && previous.Missed != (Assignments{}) {
+	if _, missed := s.LostMoves.recordedFor(previous.ID, disk); missed && previous.Disk != "" {
 		s.LostMoves.Returned = s.record.Now
 	}
 	ids := union(s.nodeIDs(), without(disk.Witness.Nodes, s.LostMoves.Removed...))
@@ -84,59 +62,6 @@ func (m *Member) MayElectRebuilt(id tiers.PartitionID, p control.Partition) bool
 		return true
 	}
 	return len(s.PossibleHolders()) == 0 && v.latest.rev >= s.record.Rev && !v.Ended(id, p.Epoch)
-}
-
-// noteMissed records in a node's entry that its directory is newer than the assignments of a recovery, and has not
-// joined since. claim is the bucket's, and may be nil. This precedes recordClaim, which replaces the evidence, so a
-// start that is interrupted forgets nothing.
-func (s *State) noteMissed(n *Node, disk Disk, claim *compare.Claim) {
-	removed := n.Disk == "" && s.lastStamp(*n) > 0
-	if n.Disk == disk.ID || removed || disk.ranUnder(s.Claim) {
-		return
-	}
-	if missed, ok := s.LostMoves.MissedBy(disk, cmp.Or(claim, s.Claim.Remembered())); ok {
-		n.Missed = missed
-	}
-}
-
-// assignedUntil returns the assignments that the database has of a starting node, if its directory has run for longer.
-// previous is the node's entry from before this start.
-func assignedUntil(previous Node, rolledBack bool) (_ Assignments, outdated bool) {
-	switch {
-	case previous.Missed != Assignments{}:
-		return previous.Missed, true
-	case rolledBack && previous.Disk != "":
-		return Assignments{After: previous.IdleSince}, true
-	}
-	return Assignments{}, rolledBack
-}
-
-// MissedBy returns a, or else the assignments of an earlier recovery in the bucket's claim, if a directory has run
-// after them. A later recovery restores a state that is newer than the directory, but that has never seen its logs.
-func (a Assignments) MissedBy(disk Disk, claim *compare.Claim) (Assignments, bool) {
-	if a.precede(disk) {
-		return a, true
-	}
-	if a == (Assignments{}) || disk.Claim == nil { // only a recovery adds logs
-		return Assignments{}, false
-	}
-	for _, h := range claim.RebuildsSince(disk.Claim) {
-		if round := (Assignments{After: time.UnixMilli(h.Copied).UTC()}); h.Copied != 0 && round.precede(disk) {
-			return round, true
-		}
-		// A round can also be later than its assignments, if it has copied a rolled-back bucket.
-		if bucket := (Assignments{Rev: control.Rev(h.Reached.Revision)}); bucket.precede(disk) {
-			return bucket, true
-		}
-	}
-	return Assignments{}, false
-}
-
-func (a Assignments) precede(disk Disk) bool {
-	if a.After.IsZero() {
-		return a.Rev > 0 && disk.Witness.Rev > a.Rev
-	}
-	return disk.Claim != nil && disk.Claim.Reached.Ran > a.After.UnixMilli()
 }
 
 // Observation dates a node's look at its assignments.
@@ -206,6 +131,10 @@ func (m *Member) addMovedLogs(
 	if disk.CreatedAt == nil || disk.Witness.Rejoined {
 		return topics, nil
 	}
+	givenUp, err := m.readGivenUp(ctx)
+	if err != nil {
+		return nil, err
+	}
 	moved := map[tiers.PartitionID]bool{}
 	for _, t := range topics {
 		for _, p := range t.Partitions {
@@ -214,10 +143,13 @@ func (m *Member) addMovedLogs(
 			}
 			id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
 			at, err := disk.CreatedAt(id, p.Gen)
+			moved[id] = at.After(known.After) && at.After(givenUp.until(m.State(), m.o.Node, id))
+			if moved[id] && !p.Seal.Sealed() { // first, because a repeated start finds the node among the replicas
+				err = disk.MarkAdded(id, p.Gen)
+			}
 			if err != nil {
 				return nil, unreadableLog("check for a lost reassignment", disk, t, p, err)
 			}
-			moved[id] = at.After(known.After)
 		}
 	}
 	for _, left := range disk.Witness.Left {
@@ -226,7 +158,7 @@ func (m *Member) addMovedLogs(
 		}
 	}
 	var added []string
-	_, err := m.edit(ctx, nil, func(_ *State, all []control.Topic) error {
+	_, err = m.edit(ctx, nil, func(_ *State, all []control.Topic) error {
 		topics, added = all, nil
 		for _, t := range all {
 			for i, p := range t.Partitions {

@@ -57,6 +57,11 @@ func (m *Member) Remove(ctx context.Context, id tiers.NodeID) error {
 				"node %d has replicas of %s: move them with `strandline cluster remove %[1]d --reassign`", id, what)
 		}
 	}
+	if s := m.State(); in(s.PossibleHolders())(id) && (s.Node(id) == nil || !s.leased(s.Node(id))) {
+		if err := m.giveUp(ctx, nodeKey(id)); err != nil {
+			return err
+		}
+	}
 	_, err = m.update(ctx, func(s *State) error {
 		switch n, awaited := s.Node(id), s.LostMoves.remove(id); {
 		case n == nil && awaited:

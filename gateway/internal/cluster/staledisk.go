@@ -69,7 +69,10 @@ func (m *Member) recordDisk(ctx context.Context, disk Disk, previous Node) error
 	m.stamp.advance(ctx, max(disk.Stamp, m.State().lastStamp(previous)), m.State(), false)
 	m.stamp.stored.CompareAndSwap(0, disk.Stamp)
 	err := m.updateSelf(ctx, func(s *State, n *Node) {
-		n.Disk, n.Stamp, n.Missed = disk.ID, m.stamp.stored.Load(), Assignments{}
+		n.Disk, n.Stamp = disk.ID, m.stamp.stored.Load()
+		if _, ok := s.LostMoves.recordedFor(n.ID, disk); ok {
+			delete(s.LostMoves.Missed, n.ID)
+		}
 		delete(s.Removed, n.ID)
 	})
 	if err != nil {

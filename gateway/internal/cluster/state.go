@@ -100,8 +100,6 @@ type Node struct {
 	IdleSince time.Time `json:"idle_since,omitzero"`
 	// DiskLostSince is IdleSince as of the last start that found the node's disk lost or outdated.
 	DiskLostSince time.Time `json:"disk_lost_since,omitzero"`
-	// Missed is set while the node starts with a directory that is newer than a recovery's assignments; see noteMissed.
-	Missed Assignments `json:"missed,omitzero"`
 	// Flushed means that the node's logs were closed cleanly, and that it has not been online since.
 	Flushed bool `json:"flushed,omitempty"`
 

@@ -147,9 +147,13 @@ func (m *Member) ElectUnclean(ctx context.Context, ids ...tiers.PartitionID) map
 	for _, id := range ids {
 		rules[id] = ballots[id].elect
 	}
-	for id, err := range m.prepareRebuilt(ctx, rows, ballots) {
-		rules[id] = func(_ *State, p control.Partition) (control.Partition, error) { return p, err }
+	refuse := func(errs map[tiers.PartitionID]error) {
+		for id, err := range errs {
+			rules[id] = func(_ *State, p control.Partition) (control.Partition, error) { return p, err }
+		}
 	}
+	refuse(m.prepareRebuilt(ctx, rows, ballots))
+	refuse(m.giveUpHolders(ctx, rows, rules))
 	return m.Apply(ctx, opElect, rules)
 }
 

@@ -4,6 +4,7 @@ package recovery
 
 import (
 	"slices"
+	"time"
 
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/internal/compare"
@@ -18,16 +19,16 @@ func (s *Survey) LostMoves(c Choice) (lost cluster.LostMoves) {
 	case !s.Shared:
 		return lost
 	case s.members.Claim.Ran > 0 && (c.KeepDatabase || s.Source(c).Age == compare.Same):
-		lost.After = s.members.CompleteUntil()
+		lost.After, lost.Missed = time.UnixMilli(s.members.Claim.Ran).UTC(), s.members.Unseen()
 	case c.KeepDatabase: // on which no node of this release has run
-		lost.Assignments = s.members.LostMoves.Assignments
+		lost.Assignments, lost.Missed = s.members.LostMoves.Assignments, s.members.Unseen()
 	case src.Backup != nil:
 		lost.After, outdated = src.Backup.At, true
 	default:
 		lost.Rev = src.outline.Rev
 	}
 	if !outdated && s.site.Disk != nil {
-		_, outdated = lost.MissedBy(*s.site.Disk, src.claim.History())
+		_, outdated = lost.MissedBy(s.site.Node, *s.site.Disk, src.claim.History())
 	}
 	if outdated {
 		lost.Nodes = s.knownNodes(c)

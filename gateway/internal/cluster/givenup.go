@@ -1,0 +1,93 @@
+package cluster
+
+// An operator can end the wait for the nodes to which partitions may have moved. Their logs must then stay out of the
+// cluster, also if a later recovery makes the partitions wait again: the cluster has gone on without those records, and
+// no erase request has reached them. The decision is a document, so that the bucket and its backups have it (N14).
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// givenUpKind is the kind of the document of a givenUp. docs/internals/format/control-plane.md has the format.
+const givenUpKind = "given-up-moves"
+
+// givenUp has the last time at which an awaited node was removed, or a partition was elected without such a node.
+type givenUp map[string]time.Time
+
+func nodeKey(id tiers.NodeID) string { return fmt.Sprint("node-", id) }
+
+func partitionKey(id tiers.PartitionID) string { return fmt.Sprint(id.Topic.Hex(), "-", id.Index) }
+
+// until returns the time up to which the logs that a node has created of a partition were given up. A removal counts
+// only in a later database, because until then a partition without a leader has not gone on.
+func (g givenUp) until(s *State, node tiers.NodeID, id tiers.PartitionID) time.Time {
+	elected, removed := g[partitionKey(id)], g[nodeKey(node)]
+	if removed.After(elected) && removed.Before(s.Claim.Since) {
+		return removed
+	}
+	return elected
+}
+
+func (m *Member) readGivenUp(ctx context.Context) (g givenUp, _ error) {
+	documents, ok := m.o.Store.(control.DocumentStore)
+	if !ok {
+		return nil, nil
+	}
+	d, err := documents.Document(ctx, givenUpKind, "")
+	_ = json.Unmarshal(d.Body, &g) // an unreadable one gives nothing up
+	return g, err
+}
+
+// giveUp must precede the removal or the elections that its keys name.
+func (m *Member) giveUp(ctx context.Context, keys ...string) error {
+	documents, ok := m.o.Store.(control.DocumentStore)
+	if !ok || len(keys) == 0 {
+		return nil
+	}
+	now, writer := m.State().record.Now, control.DocumentWriter{Store: documents, Session: m.session}
+	err := writer.Update(ctx, givenUpKind, "", func(stored []byte) ([]byte, error) {
+		var g givenUp
+		if json.Unmarshal(stored, &g) != nil || g == nil {
+			g = givenUp{}
+		}
+		for _, key := range keys {
+			g[key] = now
+		}
+		return json.Marshal(g)
+	})
+	if err == nil {
+		_, err = m.update(ctx, func(s *State) error { s.SnapshotsWanted++; return nil })
+	}
+	return err
+}
+
+// giveUpHolders calls giveUp for the elections that can be held although there are PossibleHolders. It returns their
+// errors.
+func (m *Member) giveUpHolders(
+	ctx context.Context, rows map[tiers.PartitionID]control.Partition, rules map[tiers.PartitionID]Rule,
+) map[tiers.PartitionID]error {
+	s, errs := m.State(), map[tiers.PartitionID]error{}
+	if len(s.PossibleHolders()) == 0 {
+		return nil
+	}
+	var keys []string
+	for id, p := range rows {
+		if _, err := rules[id](s, p); err == nil && p.Placement.Rebuilt {
+			keys, errs[id] = append(keys, partitionKey(id)), nil
+		}
+	}
+	err := m.giveUp(ctx, keys...)
+	if err == nil {
+		return nil
+	}
+	for id := range errs {
+		errs[id] = err
+	}
+	return errs
+}
