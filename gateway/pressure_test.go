@@ -18,7 +18,10 @@ func TestPressureMetrics(t *testing.T) {
 	now := time.Unix(10_000, 0)
 	var lags []broker.TopicLag
 	for i := range maxTopicSeries + 3 {
-		lags = append(lags, broker.TopicLag{Topic: fmt.Sprint("t", i), Lag: partition.Lag{Bytes: int64(i) + 1, Segments: 1, Oldest: now.Add(-time.Duration(i) * time.Second)}})
+		lags = append(lags, broker.TopicLag{
+			Topic: fmt.Sprint("t", i), Bytes: int64(i) + 1, Segments: 1,
+			Oldest: now.Add(-time.Duration(i) * time.Second),
+		})
 	}
 	lags[maxTopicSeries+2].Oldest = now.Add(time.Hour) // a file of a clock that was ahead
 	reg := prometheus.NewPedanticRegistry()

@@ -55,17 +55,9 @@ func buildGoFields(b *testing.B) string {
 func buildRustFields(b *testing.B) string {
 	b.Helper()
 	const target = "wasm32-unknown-unknown"
-	var compiler, cargo string
-	for _, name := range []string{"rustc", "/usr/bin/rustc"} { // a rustup toolchain may lack the target
-		path, _ := exec.LookPath(name)
-		libraries, _ := exec.Command(path, "--print", "target-libdir", "--target", target).Output()
-		if _, err := os.Stat(strings.TrimSpace(string(libraries))); err == nil && cargo == "" {
-			compiler = path
-			cargo, _ = exec.LookPath(filepath.Join(filepath.Dir(path), "cargo"))
-		}
-	}
-	if cargo == "" {
-		testenv.Missing(b, "cargo for "+target, "apt-get install cargo rustc libstd-rust-dev-wasm32 lld")
+	libraries, _ := exec.Command("rustc", "--print", "target-libdir", "--target", target).Output()
+	if _, err := os.Stat(strings.TrimSpace(string(libraries))); err != nil {
+		testenv.Missing(b, "Rust for "+target, "rustup target add "+target)
 	}
 	source, err := os.ReadFile("testdata/fields/policy.rs")
 	mustBench(b, err)
@@ -75,8 +67,8 @@ func buildRustFields(b *testing.B) string {
 		mustBench(b, os.MkdirAll(filepath.Join(dir, filepath.Dir(name)), 0o700))
 		mustBench(b, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}
-	build := exec.Command(cargo, "build", "--offline", "--release", "--target", target, "--target-dir", "target")
-	build.Dir, build.Env = dir, append(os.Environ(), "RUSTC="+compiler)
+	build := exec.Command("cargo", "build", "--offline", "--release", "--target", target, "--target-dir", "target")
+	build.Dir = dir
 	if out, err := build.CombinedOutput(); err != nil {
 		b.Fatalf("%v: %s", err, out)
 	}

@@ -147,7 +147,7 @@ func TestRebuiltLineageBeginsAtTheCrossTierStart(t *testing.T) {
 }
 
 func TestNativePartitionIsResetToItsStart(t *testing.T) {
-	plans(t, Tiers{State: State{Phase: Native}, Start: 500, WAL: Range{500, 600}}, 0, "reset at 500")
+	plans(t, Tiers{Phase: Native, Start: 500, WAL: Range{500, 600}}, 0, "reset at 500")
 }
 
 func TestWALNeverStartsBelowTheSeal(t *testing.T) { equal(t, prefix().WALStart(), 100) }

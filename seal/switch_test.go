@@ -35,7 +35,7 @@ func advance(r Proposal) func(*Partition) error {
 }
 
 func phase1() Partition {
-	return Partition{State: State{Phase: Phase1, Offset: 100, Epoch: 3, Lineage: lin(0, 0, 2, 80)}, LeaderEpoch: 3}
+	return Partition{Phase: Phase1, Offset: 100, Epoch: 3, Lineage: lin(0, 0, 2, 80), LeaderEpoch: 3}
 }
 
 func TestSealCommit(t *testing.T) {
@@ -58,13 +58,13 @@ func TestSealCommit(t *testing.T) {
 }
 
 func TestObjectFirstEpochExceedsAbortMarkers(t *testing.T) {
-	p := Partition{State: State{Phase: Pending}, LeaderEpoch: 3}
+	p := Partition{Phase: Pending, LeaderEpoch: 3}
 	equal(t, p.Advance(Proposal{To: Phase1, LeaderEpoch: 3, Offset: 101, Lineage: lin(2, 0, 3, 100)}), nil)
 	equal(t, [...]tiers.LeaderEpoch{p.RecordedEpoch(), p.Epoch, p.LeaderEpoch}, [...]tiers.LeaderEpoch{3, 4, 4})
 }
 
 func TestAbortAndRestart(t *testing.T) {
-	p := Partition{State: State{Phase: Pending}, LeaderEpoch: 3}
+	p := Partition{Phase: Pending, LeaderEpoch: 3}
 	_, err := p.AfterPurge(4)
 	equal(t, tiers.KindOf(err), tiers.InvalidRequest)
 	equal(t, p.Begin(), nil)
@@ -103,7 +103,7 @@ func TestResealOnlyLowersASealInPhase1(t *testing.T) {
 	equal(t, p.Reseal(90), nil)
 	equal(t, p.FullLineage(), lin(0, 0, 2, 80, 3, 90))
 	equal(t, p.Reseal(80), nil)
-	equal(t, p, Partition{State: State{Phase: Phase1, Offset: 80, Epoch: 3, Lineage: lin(0, 0)}, LeaderEpoch: 5})
+	equal(t, p, Partition{Phase: Phase1, Offset: 80, Epoch: 3, Lineage: lin(0, 0), LeaderEpoch: 5})
 }
 
 func TestForcePhase2(t *testing.T) {

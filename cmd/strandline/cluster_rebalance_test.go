@@ -33,7 +33,7 @@ type leavingNode struct {
 func (n *leavingNode) RoundTrip(r *http.Request) (*http.Response, error) {
 	w, route := httptest.NewRecorder(), path.Base(r.URL.Path)
 	nodes := []client.Node{{ID: 2, Status: n.status}}
-	var body any = client.Status{Cluster: client.Cluster{Nodes: nodes}, Conditions: n.conditions}
+	var body any = client.Status{Nodes: nodes, Conditions: n.conditions}
 	changes := route == "drain"
 	if route == "rebalance" {
 		var in client.Rebalance

@@ -237,7 +237,7 @@ func TestDryRunsOfRecoveriesNameWhatIsAtStake(t *testing.T) {
 			return
 		}
 		topic := client.TopicDetail{
-			Topic: client.Topic{Name: "t", Partitions: 2},
+			Name: "t", Partitions: 2,
 			Detail: []client.Partition{
 				{State: "online", Unreadable: "[3,5)"}, {Index: 1, State: "offline", Reason: "no leader"},
 			},

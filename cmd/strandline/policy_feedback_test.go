@@ -134,7 +134,7 @@ func TestPinnedRecordsAreNotBlamedOnReplicas(t *testing.T) {
 		t.Error(out)
 	}
 	var text strings.Builder
-	printPass(&text, "c", client.CompactionPass{CompactionCounts: client.CompactionCounts{Deferred: 3, Pinned: 2}})
+	printPass(&text, "c", client.CompactionPass{Deferred: 3, Pinned: 2})
 	if !strings.Contains(text.String(), "1 deferred") || !strings.Contains(text.String(), "replicas are in sync") {
 		t.Error(&text)
 	}

@@ -47,8 +47,10 @@ func TestTopicCompactShowsProgress(t *testing.T) {
 		_ = json.NewEncoder(w).Encode(body) // the client may have canceled the request
 	}
 	mux.HandleFunc("GET /v1/topics/c", func(w http.ResponseWriter, _ *http.Request) {
-		topic := client.TopicDetail{Detail: []client.Partition{{Index: 0}, {Index: 1}}}
-		topic.Name = "c"
+		topic := client.TopicDetail{
+			Detail: []client.Partition{{Index: 0}, {Index: 1}},
+			Name:   "c",
+		}
 		respond(w, topic)
 	})
 	mux.HandleFunc("POST /v1/topics/c/partitions/0/compact", func(w http.ResponseWriter, _ *http.Request) {
@@ -132,7 +134,7 @@ func TestTopicCompactFollowsALeaderChange(t *testing.T) {
 	t.Parallel()
 	var attempts atomic.Int32
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var body any = client.CompactionPass{Partition: 3, CompactionCounts: client.CompactionCounts{Kept: 2, Deferred: 1}}
+		var body any = client.CompactionPass{Partition: 3, Kept: 2, Deferred: 1}
 		if r.Method == http.MethodPost && attempts.Add(1) == 1 {
 			w.Header().Set("Content-Type", "application/problem+json")
 			w.WriteHeader(http.StatusServiceUnavailable)
@@ -152,7 +154,7 @@ func TestCompactNowKnowsWhereEachLogEnds(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var body any = client.CompactionPass{End: 5}
 		if r.Method == http.MethodGet {
-			body = client.TopicDetail{Topic: client.Topic{Name: "c", Partitions: 2}, Detail: []client.Partition{
+			body = client.TopicDetail{Name: "c", Partitions: 2, Detail: []client.Partition{
 				{Index: 0, State: "offline", Reason: "no leader"},
 				{Index: 1, State: "online", HighWatermark: 5, LastStable: 7, LogEnd: 7}, // no wait for stability
 			}}

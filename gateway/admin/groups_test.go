@@ -82,7 +82,9 @@ func TestGroupsOfTypeConsumer(t *testing.T) {
 	if _, err := r.broker.CreateTopic(t.Context(), broker.CreateTopic{Name: "t", Partitions: 2, Replication: 1}); err != nil {
 		t.Fatal(err)
 	}
-	h := modern.Heartbeat{Identity: modern.Identity{Member: "m"}, ClientID: "c", Host: "/10.0.0.1", Names: []string{"t"}, Owned: []tiers.PartitionID{}}
+	h := modern.Heartbeat{
+		Member: "m", ClientID: "c", Host: "/10.0.0.1", Names: []string{"t"}, Owned: []tiers.PartitionID{},
+	}
 	if _, err := r.groups.ConsumerHeartbeat(t.Context(), "new", h); err != nil {
 		t.Fatal(err)
 	}

@@ -53,7 +53,7 @@ func purgedOf(topic string, done bool, plan []broker.Purged) client.Purged {
 	out := client.Purged{Topic: topic, Done: done, Partitions: []client.PurgedPartition{}}
 	for _, p := range plan {
 		c := client.PurgedPartition{
-			History:  client.History{Partition: p.Partition, HistoryGen: int32(p.Gen)},
+			Partition: p.Partition, HistoryGen: int32(p.Gen),
 			LogStart: int64(p.LogStart), HighWatermark: int64(p.LogEnd), Segments: p.Segments, LocalBytes: p.LocalBytes, RemoteBytes: p.RemoteBytes,
 		}
 		if !done {

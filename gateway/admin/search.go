@@ -76,9 +76,7 @@ func (s *Server) searchPartition(w http.ResponseWriter, r *http.Request) error {
 // searchOf validates a request and fills in its defaults.
 func searchOf(in client.Search) (search.Request, error) {
 	out := search.Request{
-		Filter: search.Filter{
-			Key: in.KeyBase64, Text: in.Text, Header: in.Header, Since: (*int64)(in.Since), Until: (*int64)(in.Until),
-		},
+		Key: in.KeyBase64, Text: in.Text, Header: in.Header, Since: (*int64)(in.Since), Until: (*int64)(in.Until),
 		From: tiers.Offset(in.From), To: tiers.Offset(*cmp.Or(in.To, new(int64(math.MaxInt64)))),
 		OldestFirst: in.OldestFirst, Count: cmp.Or(in.Count, defaultMatches),
 		MaxBytes: cmp.Or(in.MaxBytes, defaultSearchBytes), Preview: cmp.Or(in.PreviewBytes, defaultPreview),

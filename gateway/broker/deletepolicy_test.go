@@ -90,7 +90,7 @@ func TestDefaultPolicyThatIsTakenBack(t *testing.T) {
 		topic, _ = n.Catalog().Topic("orders")
 		return n.settings.Config(topic.Configs).Retention.Envelope.Grace
 	}
-	evaluation := partition.Judgement{Pass: &plugins.Pass{Topic: "orders"}, Judged: partition.Judged{Expired: 1}}
+	evaluation := partition.Judgement{Pass: &plugins.Pass{Topic: "orders"}, Expired: 1}
 	n.host.deps(partition.Identity{}).Policies.Note(evaluation)
 	await.True(t, "the topic notes it", func() bool {
 		topic, _ = n.Catalog().Topic("orders")

@@ -36,7 +36,7 @@ func TestNodeAppliesOneExcisionAtATime(t *testing.T) {
 			done := make(chan error, 1)
 			req := partition.ErasureRequest{
 				Partition: tiers.PartitionID{Topic: topic.ID, Index: index}, Epoch: topic.Partitions[index].Epoch,
-				Step: step, Erasure: partition.Erasure{Number: 1, End: 1},
+				Step: step, Number: 1, End: 1,
 			}
 			go func() {
 				_, err := n.o.Cleaner.Erase(ctx, 1, req)

@@ -25,7 +25,7 @@ func (*stamped) Identity() partition.Identity {
 
 func (s *stamped) View() *partition.View {
 	end := tiers.Offset(len(s.times))
-	return &partition.View{Watermarks: tiers.Watermarks{LogStart: s.start, HighWatermark: end, LastStable: end, LogEnd: end}}
+	return &partition.View{LogStart: s.start, HighWatermark: end, LastStable: end, LogEnd: end}
 }
 
 func (*stamped) SyncHighWatermark(context.Context, string, tiers.Offset) error { return nil }

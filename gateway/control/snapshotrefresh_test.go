@@ -74,7 +74,7 @@ func TestIdleRefreshReadsNoSegmentsAndMissesNoChange(t *testing.T) {
 	db, err := sqlite.Open(mem.New(), "/control.db", sqlite.Options{Now: clock})
 	must(err)
 	defer db.Close()
-	store := &scanCounter{Forwarder: control.Forwarder{Store: db}}
+	store := &scanCounter{Store: db}
 	n := begin(t, memory.New(), store)
 	p, id := tiers.PartitionID{Topic: n.create(t, "orders").ID}, byte(0)
 	var history control.SnapshotHistory

@@ -67,7 +67,10 @@ func TestMemoryLimitOfAllGroups(t *testing.T) {
 
 // joinsAs is the first heartbeat of a member that reads topic t.
 func joinsAs(name string) modern.Heartbeat {
-	return modern.Heartbeat{Identity: modern.Identity{Member: name}, Epoch: modern.Join, ClientID: "client", Host: "/127.0.0.1", Rebalance: 30 * time.Second, Names: []string{"t"}, Owned: []tiers.PartitionID{}}
+	return modern.Heartbeat{
+		Member: name, Epoch: modern.Join, ClientID: "client", Host: "/127.0.0.1", Rebalance: 30 * time.Second,
+		Names: []string{"t"}, Owned: []tiers.PartitionID{},
+	}
 }
 
 // TestAssignmentsUseMemory: assignments also count toward the memory limit.

@@ -21,7 +21,7 @@ func TestOnlyStaticMemberChangesItsProtocol(t *testing.T) {
 		beat := func(instance string, epoch int32, want tiers.Kind) int32 {
 			t.Helper()
 			b, err := s.ConsumerHeartbeat(t.Context(), "g", modern.Heartbeat{
-				Identity: modern.Identity{Member: "of-" + instance, Instance: instance}, Epoch: epoch,
+				Member: "of-" + instance, Instance: instance, Epoch: epoch,
 				Rebalance: time.Minute, Names: []string{"t"}, Owned: []tiers.PartitionID{},
 			})
 			wantKind(t, "a heartbeat of "+instance, err, want)

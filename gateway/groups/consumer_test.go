@@ -29,7 +29,10 @@ type consumer struct {
 
 func (c *consumer) beat(t *testing.T) error {
 	t.Helper()
-	h := modern.Heartbeat{Identity: modern.Identity{Member: c.id}, Epoch: c.epoch, Rebalance: 30 * time.Second, Names: []string{"t"}, Owned: append([]tiers.PartitionID{}, c.has...)}
+	h := modern.Heartbeat{
+		Member: c.id, Epoch: c.epoch, Rebalance: 30 * time.Second, Names: []string{"t"},
+		Owned: append([]tiers.PartitionID{}, c.has...),
+	}
 	b, err := c.c.ConsumerHeartbeat(t.Context(), c.group, h)
 	if err == nil {
 		c.epoch, c.has = b.Epoch, b.Assigned
@@ -129,7 +132,7 @@ func TestNewOwnerResumesAfterTheLastCommit(t *testing.T) {
 		<-store.requested
 		left := make(chan error, 1)
 		go func() {
-			_, err := s.ConsumerHeartbeat(t.Context(), "g", modern.Heartbeat{Identity: modern.Identity{Member: "a"}, Epoch: modern.Leave, Rebalance: -1})
+			_, err := s.ConsumerHeartbeat(t.Context(), "g", modern.Heartbeat{Member: "a", Epoch: modern.Leave, Rebalance: -1})
 			left <- err
 		}()
 		synctest.Wait()
@@ -281,7 +284,7 @@ func TestLargeGroupsRest(t *testing.T) {
 		a := consuming(t, s.Coordinator, "large", "a")[0]
 		began := time.Now()
 		for i := range 10 {
-			h := modern.Heartbeat{Identity: modern.Identity{Member: "a"}, Epoch: a.epoch, Rebalance: -1, Names: []string{"t", strings.Repeat("n", small+i)}}
+			h := modern.Heartbeat{Member: "a", Epoch: a.epoch, Rebalance: -1, Names: []string{"t", strings.Repeat("n", small+i)}}
 			b, err := s.ConsumerHeartbeat(t.Context(), "large", h)
 			wantKind(t, "heartbeat", err, 0)
 			a.epoch = b.Epoch

@@ -49,7 +49,7 @@ type Chunker struct {
 // NewChunker returns a Chunker for a log that ends at from.
 func NewChunker(from tiers.Offset, emit func(Chunk) ([]byte, error)) *Chunker {
 	return &Chunker{
-		emit: emit, Removed: func() {}, Chunk: Chunk{Base: from, Next: from}, Seen: from,
+		emit: emit, Removed: func() {}, Base: from, Next: from, Seen: from,
 		decoder: batch.NewDecoder(math.MaxInt32),
 	}
 }

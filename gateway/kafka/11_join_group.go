@@ -67,7 +67,7 @@ const maxName = 255
 // joinOf copies the parts of a request that the group retains.
 func joinOf(c *call, req *kmsg.JoinGroupRequest) classic.Join {
 	j := classic.Join{
-		Identity:     classic.Identity{Member: req.MemberID},
+		Member:       req.MemberID,
 		ClientID:     clientID(c.frame.body),
 		Host:         "/" + hostOf(c.conn.nc.RemoteAddr()),
 		Session:      time.Duration(req.SessionTimeoutMillis) * time.Millisecond,

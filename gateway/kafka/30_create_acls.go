@@ -57,7 +57,7 @@ func (s *Server) admitACL(ctx context.Context, a access.ACL) error {
 
 func aclOf(c kmsg.CreateACLsRequestCreation) access.ACL {
 	return access.ACL{
-		Pattern:   access.Pattern{Resource: access.ResourceType(c.ResourceType), Type: access.PatternType(c.ResourcePatternType), Name: c.ResourceName},
+		Resource: access.ResourceType(c.ResourceType), Type: access.PatternType(c.ResourcePatternType), Name: c.ResourceName,
 		Principal: c.Principal, Host: c.Host, Operation: access.Operation(c.Operation), Permission: access.Permission(c.PermissionType),
 	}
 }

@@ -53,7 +53,7 @@ func (s *Server) consumerGroupHeartbeat(c *call) response {
 
 func heartbeatOf(c *call, req *kmsg.ConsumerGroupHeartbeatRequest) modern.Heartbeat {
 	h := modern.Heartbeat{
-		Identity: modern.Identity{Member: req.MemberID, Instance: orEmpty(req.InstanceID)},
+		Member: req.MemberID, Instance: orEmpty(req.InstanceID),
 		Epoch:    req.MemberEpoch,
 		ClientID: clientID(c.frame.body), Host: "/" + hostOf(c.conn.nc.RemoteAddr()), Rack: req.RackID,
 		Rebalance: time.Duration(max(-1, req.RebalanceTimeoutMillis)) * time.Millisecond,

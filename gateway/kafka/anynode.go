@@ -183,7 +183,10 @@ func (l *relayedLog) View() *partition.View {
 	if v := l.last.Load(); v != nil {
 		return new(*v)
 	}
-	return &partition.View{Watermarks: tiers.Watermarks{LogStart: tiers.NoOffset, LocalLogStart: tiers.NoOffset, LastStable: tiers.NoOffset, HighWatermark: tiers.NoOffset}}
+	return &partition.View{
+		LogStart: tiers.NoOffset, LocalLogStart: tiers.NoOffset, LastStable: tiers.NoOffset,
+		HighWatermark: tiers.NoOffset,
+	}
 }
 
 func (*relayedLog) Subscribe(c chan<- struct{}) (cancel func()) {

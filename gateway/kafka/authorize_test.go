@@ -27,7 +27,10 @@ func rule(effect access.Permission, p permission, name string) access.ACL {
 	if p.resource == access.Cluster {
 		name = access.ClusterName
 	}
-	return access.ACL{Pattern: access.Pattern{Resource: p.resource, Type: access.Literal, Name: name}, Principal: access.Anonymous, Host: "*", Operation: p.op, Permission: effect}
+	return access.ACL{
+		Resource: p.resource, Type: access.Literal, Name: name, Principal: access.Anonymous, Host: "*",
+		Operation: p.op, Permission: effect,
+	}
 }
 
 func rules(effect access.Permission, ps ...permission) (out []access.ACL) {

@@ -34,7 +34,7 @@ func newRig(tb testing.TB, lim Limits) *rig {
 	}
 	r.srv = srv
 	r.openQuotas()
-	r.at = &listener{Listener: Listener{Name: "test"}, host: "localhost", port: 9092}
+	r.at = &listener{Name: "test", host: "localhost", port: 9092}
 	return r
 }
 

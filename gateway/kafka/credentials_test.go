@@ -103,7 +103,7 @@ func TestAnonymousClientsDoNotSeeTheUsersOfAnotherListener(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()
 	r.user("ana")
-	locked := &listener{Listener: Listener{Mechanisms: []users.Mechanism{users.ScramSHA512}}}
+	locked := &listener{Mechanisms: []users.Mechanism{users.ScramSHA512}}
 	r.srv.listeners = append(r.srv.listeners, locked)
 	c := r.pipe()
 	defer c.nc.Close()

@@ -36,9 +36,9 @@ func randomResponse(r *rand.Rand, version int16) *fetchResponse {
 func randomPull(r *rand.Rand, a *fetchResponse, version int16) *pull {
 	p := &pull{want: wanted{index: r.Int32()}, code: int16(r.IntN(2) * 56)}
 	if r.IntN(3) > 0 {
-		p.view = &partition.View{Watermarks: tiers.Watermarks{
+		p.view = &partition.View{
 			HighWatermark: tiers.Offset(r.Int64()), LastStable: tiers.Offset(r.Int64()), LogStart: tiers.Offset(r.Int64()),
-		}}
+		}
 	}
 	for range r.IntN(3) {
 		rec := make([]byte, 1+r.IntN(400))

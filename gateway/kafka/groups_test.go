@@ -26,11 +26,13 @@ func (r *rig) live() {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	s := classic.Sync{Identity: classic.Identity{Member: member}, Generation: got.Generation, Assignments: map[string][]byte{member: []byte("assigned")}}
+	s := classic.Sync{
+		Member: member, Generation: got.Generation, Assignments: map[string][]byte{member: []byte("assigned")},
+	}
 	if _, err := r.srv.groups.Sync(r.t.Context(), group, s); err != nil {
 		r.t.Fatal(err)
 	}
-	h := modern.Heartbeat{Identity: modern.Identity{Member: "n"}, Rebalance: time.Minute, Names: []string{"known"}, Owned: []tiers.PartitionID{}}
+	h := modern.Heartbeat{Member: "n", Rebalance: time.Minute, Names: []string{"known"}, Owned: []tiers.PartitionID{}}
 	if _, err := r.srv.groups.ConsumerHeartbeat(r.t.Context(), "live-too", h); err != nil {
 		r.t.Fatal(err)
 	}

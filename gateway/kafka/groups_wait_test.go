@@ -134,14 +134,14 @@ func TestLeaveSurvivesDisconnect(t *testing.T) {
 				busy := make(chan error, 2)
 				go func() {
 					j := classic.Join{
-						Identity: classic.Identity{Member: "m"}, Session: time.Minute, Rebalance: time.Minute,
+						Member: "m", Session: time.Minute, Rebalance: time.Minute,
 						ProtocolType: classic.ConsumerProtocol, Protocols: []classic.Protocol{{Name: "range", Metadata: subscribed("other")}},
 					}
 					_, err := r.srv.groups.Join(t.Context(), "live", j)
 					busy <- err
 				}()
 				go func() {
-					h := modern.Heartbeat{Identity: modern.Identity{Member: "o"}, Rebalance: time.Minute, Names: []string{"known"}, Owned: []tiers.PartitionID{}}
+					h := modern.Heartbeat{Member: "o", Rebalance: time.Minute, Names: []string{"known"}, Owned: []tiers.PartitionID{}}
 					_, err := r.srv.groups.ConsumerHeartbeat(t.Context(), "live-too", h)
 					busy <- err
 				}()

@@ -135,7 +135,7 @@ func pullOf(id tiers.PartitionID, a replica.Answer) *pull {
 	p := &pull{want: wanted{id: id.Topic, index: id.Index}, code: codeOf(a.Err), beyond: a.Beyond, diverging: a.Diverging}
 	p.unsynced = a.Unsynced
 	if a.Err == nil {
-		p.view = &partition.View{Watermarks: tiers.Watermarks{LogStart: a.LogStart, LastStable: a.HighWatermark, HighWatermark: a.HighWatermark}}
+		p.view = &partition.View{LogStart: a.LogStart, LastStable: a.HighWatermark, HighWatermark: a.HighWatermark}
 	}
 	if len(a.Records) > 0 {
 		p.records, p.size = [][]byte{a.Records}, len(a.Records)

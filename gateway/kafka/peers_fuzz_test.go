@@ -25,8 +25,8 @@ func requested() []replica.Fetch {
 func FuzzResponses(f *testing.F) {
 	fs := requested()
 	for _, a := range []replica.Answer{
-		{Followed: partition.Followed{Records: []byte("records"), HighWatermark: 4}},
-		{Followed: partition.Followed{Diverging: &partition.EpochEnd{Epoch: 1, End: 2}}},
+		{Records: []byte("records"), HighWatermark: 4},
+		{Diverging: &partition.EpochEnd{Epoch: 1, End: 2}},
 		{Err: tiers.E(tiers.OffsetMoved, "", "", ""), Beyond: &partition.Beyond{LocalLogStart: 5, LogEnd: 9, Epoch: 2, EpochEnd: 7}},
 	} {
 		pulls := []*pull{pullOf(fs[1].Partition, a), pullOf(fs[2].Partition, a)}

@@ -96,11 +96,11 @@ func TestNodesFollowOverTheWire(t *testing.T) {
 		})
 	}
 	want := []replica.Answer{
-		{Followed: partition.Followed{Records: []byte("records"), HighWatermark: 33, LogStart: 11}},
-		{Followed: partition.Followed{HighWatermark: 30, LogStart: 10}}, // nothing new
-		{Followed: partition.Followed{HighWatermark: 31, LogStart: 10}},
-		{Followed: partition.Followed{Diverging: &partition.EpochEnd{Epoch: 2, End: 20}, HighWatermark: 30, LogStart: 10}},
-		{Followed: partition.Followed{HighWatermark: 30, LogStart: 10}},
+		{Records: []byte("records"), HighWatermark: 33, LogStart: 11},
+		{HighWatermark: 30, LogStart: 10}, // nothing new
+		{HighWatermark: 31, LogStart: 10},
+		{Diverging: &partition.EpochEnd{Epoch: 2, End: 20}, HighWatermark: 30, LogStart: 10},
+		{HighWatermark: 30, LogStart: 10},
 		{Err: tiers.E(tiers.OffsetMoved, "", "", ""), Beyond: &partition.Beyond{LogStart: 1, LocalLogStart: 50, LogEnd: 60, Epoch: 4, EpochEnd: 55, Producers: []byte{}}},
 		{Err: tiers.E(tiers.OffsetOutOfRange, "", "", ""), Beyond: &partition.Beyond{LogEnd: 9, Epoch: tiers.NoEpoch, EpochEnd: tiers.NoOffset, Producers: bytes.Repeat([]byte("p"), 500)}},
 		{Err: tiers.E(tiers.FencedLeaderEpoch, "", "", "")},
@@ -474,7 +474,7 @@ func TestResponsesOfAnySize(t *testing.T) {
 		r := newPeerRig(t, trust(1))
 		var response atomic.Pointer[[]byte]
 		r.node.follow = func(context.Context, replica.Request) []replica.Answer {
-			return []replica.Answer{{Followed: partition.Followed{Records: *response.Load()}}}
+			return []replica.Answer{{Records: *response.Load()}}
 		}
 		l := r.mustConnect(trust(2))
 		for _, size := range []int{1, frameStep + 1, 5 << 20, keepIn + 1, 100, 3 << 20} {

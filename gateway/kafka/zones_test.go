@@ -12,7 +12,7 @@ import (
 func TestHintedRack(t *testing.T) {
 	var nodes []cluster.Node
 	for _, rack := range []string{"", "use1-az1-b", "use1-az1", "use1-az2"} {
-		nodes = append(nodes, cluster.Node{NodeInfo: control.NodeInfo{Rack: rack}})
+		nodes = append(nodes, cluster.Node{Rack: rack})
 	}
 	for id, want := range map[string]string{
 		"diskless_az=use1-az1":                             "use1-az1",

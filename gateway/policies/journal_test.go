@@ -35,7 +35,9 @@ func evaluation(topic string, segments int) partition.Judgement {
 	}
 	return partition.Judgement{
 		Policy: partition.Policy{Module: "sha256:" + strings.Repeat("ab", 32), Settings: `{"days":3}`}, Pass: p, Decisions: ds,
-		Judged: partition.Judged{At: time.UnixMilli(1_700_000_000_500).UTC(), Expired: 1, Cuts: []plugins.Cut{{Base: 10, Action: plugins.Expire, Rule: plugins.Radius}}},
+		At: time.UnixMilli(1_700_000_000_500).UTC(), Expired: 1, Cuts: []plugins.Cut{
+			{Base: 10, Action: plugins.Expire, Rule: plugins.Radius},
+		},
 	}
 }
 

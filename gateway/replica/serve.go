@@ -43,7 +43,7 @@ func (a Answer) size() int {
 
 // NothingNew returns an empty response that repeats the state in f.
 func (f Fetch) NothingNew() Answer {
-	return Answer{Followed: partition.Followed{HighWatermark: f.At.HighWatermark, LogStart: f.At.LogStart}}
+	return Answer{HighWatermark: f.At.HighWatermark, LogStart: f.At.LogStart}
 }
 
 // Leader serves replica fetches.
@@ -119,10 +119,10 @@ func (r Request) respond(o *partition.Owner, f Fetch, left int, minOne bool) (_ 
 		}
 		return f.NothingNew(), true
 	}
-	a := Answer{Followed: partition.Followed{
+	a := Answer{
 		Records: res.Records, Diverging: res.Diverging, HighWatermark: res.View.HighWatermark, LogStart: res.View.LogStart,
 		Unsynced: res.Unsynced,
-	}}
+	}
 	end := res.View.LogEnd
 	if seal := o.Identity().Seal; seal.Sealed() { // followers read later records from the WAL
 		end = min(end, seal.Offset)

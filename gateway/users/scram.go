@@ -60,20 +60,20 @@ func (x *exchange) challenge(m firstMessage, k control.Keys) string {
 // check verifies the client's proof and returns the server-final message. As in Kafka, the nonce
 // need only end with ours, because librdkafka before 2.6.1 repeats its own part.
 func (x *exchange) check(message string, h func() hash.Hash) (reply string, ok bool) {
-	at := strings.LastIndex(message, ",p=")
-	if at < 0 {
+	withoutProof, encoded, ok := strings.CutLast(message, ",p=")
+	if !ok {
 		return "", false
 	}
-	fields := strings.Split(message[:at], ",")
+	fields := strings.Split(withoutProof, ",")
 	if len(fields) < 2 || fields[0] != "c="+base64.StdEncoding.EncodeToString([]byte(x.header)) ||
 		!strings.HasPrefix(fields[1], "r=") || !strings.HasSuffix(fields[1], x.nonce) {
 		return "", false
 	}
-	proof, err := base64.StdEncoding.DecodeString(message[at+3:])
+	proof, err := base64.StdEncoding.DecodeString(encoded)
 	if err != nil || len(proof) != h().Size() {
 		return "", false
 	}
-	talk := x.bare + "," + x.serverFirst + "," + message[:at]
+	talk := x.bare + "," + x.serverFirst + "," + withoutProof
 	for i, b := range mac(h, x.keys.Stored, talk) {
 		proof[i] ^= b // recovers the ClientKey
 	}

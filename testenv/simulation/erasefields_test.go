@@ -139,8 +139,8 @@ func playEraseByField(w *world, disturb func(*world)) {
 	s := &shop{w, map[string][]string{}}
 	s.fill()
 	o := admin.EraseTopicsOptions{
-		EraseOptions: admin.EraseOptions{DryRun: true, Matches: true},
-		Targets:      []admin.EraseTarget{{Topic: "shop.", Prefix: true, Field: "customer.id"}, {Topic: "shop.users"}},
+		DryRun: true, Matches: true,
+		Targets: []admin.EraseTarget{{Topic: "shop.", Prefix: true, Field: "customer.id"}, {Topic: "shop.users"}},
 	}
 	r, err := w.admin().EraseTopics(w.ctx, strings.NewReader(erasedCustomer+"\nnobody"), o)
 	if err != nil || r.Records != 24 || r.OtherRecords != 2 || *r.UnmatchedKeys != 1 {

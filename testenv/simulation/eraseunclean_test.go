@@ -25,7 +25,7 @@ func divergeAfterOneRecord(w *world, a, b *machine, ofA, ofB []string) *partitio
 
 func eraseAna(w *world, via *machine) (id string) {
 	return checked(via.admin().EraseTopics(w.ctx, strings.NewReader("ana"), admin.EraseTopicsOptions{
-		EraseOptions: admin.EraseOptions{Matches: true}, Targets: []admin.EraseTarget{{Topic: "t", Field: "id"}},
+		Matches: true, Targets: []admin.EraseTarget{{Topic: "t", Field: "id"}},
 	}))(w).ID
 }
 

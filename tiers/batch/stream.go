@@ -121,13 +121,13 @@ func (s *stream) skipBody(end int64) (hasKey bool) {
 // open returns a stream of the records in payload, which may decompress to limit bytes.
 func (d *Decoder) open(c Codec, payload []byte, limit int64) stream {
 	if c == None {
-		return stream{cursor: cursor{b: payload}, read: int64(len(payload)), limit: noLimit}
+		return stream{b: payload, read: int64(len(payload)), limit: noLimit}
 	}
 	if d.window == nil {
 		d.window = make([]byte, streamWindow)
 	}
 	source, err := d.decompressor(c, payload, limit)
-	return stream{cursor: cursor{bad: err != nil}, source: source, window: d.window, limit: limit, err: err}
+	return stream{bad: err != nil, source: source, window: d.window, limit: limit, err: err}
 }
 
 func (d *Decoder) decompressor(c Codec, payload []byte, limit int64) (_ io.Reader, err error) {

@@ -53,7 +53,7 @@ func Open(o Options) (*Log, Recovery, error) {
 	if err := o.valid(); err != nil {
 		return nil, Recovery{}, err
 	}
-	l := &Log{o: o, logDir: logDir{fs: o.FS, dir: genDir(o.Dir, o.Gen), place: o.Name.String(), now: o.Now, out: o.Log}}
+	l := &Log{o: o, fs: o.FS, dir: genDir(o.Dir, o.Gen), place: o.Name.String(), now: o.Now, out: o.Log}
 	l.precedence, l.lockPath = &o.Disk.precedence, path.Join(o.Disk.dir, lockFile)
 	saved, err := o.Disk.attach(l)
 	if err != nil {

@@ -33,7 +33,7 @@ type valueErase struct {
 }
 
 func (r *cleanRig) eraseValues(compacted bool) *valueErase {
-	e := &valueErase{Erased: Erased{EraseBound: r.eraseBound().EraseBound}}
+	e := &valueErase{EraseBound: r.eraseBound().EraseBound}
 	e.Records = &selection.Records{
 		NewJudge: func(context.Context) selection.Judge { return e.judge },
 		Report:   func(t selection.Tally) { e.tally = t },

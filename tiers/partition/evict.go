@@ -148,7 +148,7 @@ func (j verifyCopiesJob) verify(ctx context.Context, t tools) verifyCopiesDone {
 	if may := t.owner.deps.MayEvict; may != nil {
 		if err := may(); err != nil {
 			err = tiers.E(tiers.RemoteUnavailable, "evict", t.owner.place, "%s", err.Error())
-			return verifyCopiesDone{verifyCopiesJob: j, Copies: repair.Copies{Err: err}}
+			return verifyCopiesDone{verifyCopiesJob: j, Err: err}
 		}
 	}
 	r := verifyCopiesDone{verifyCopiesJob: j, Copies: repair.CheckCopies(ctx, t.cache.Bucket(), &j.view.log, j.onDisk, j.pieces, t.mayDelete)}

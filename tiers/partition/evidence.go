@@ -21,7 +21,7 @@ type uploads struct {
 const maxLostMetadata = 100
 
 func (s *state) uploads(o opening) *uploads {
-	u, lost := &uploads{Uploads: plan.Uploads{Rows: s.index().All(), LogStart: s.id.LogStart}}, 0
+	u, lost := &uploads{Rows: s.index().All(), LogStart: s.id.LogStart}, 0
 	u.Lineage = func(row tiers.RemoteSegment) tiers.Lineage {
 		if u.err != nil || lost == maxLostMetadata {
 			return nil

@@ -124,7 +124,7 @@ func TestStalledNoMore(t *testing.T) {
 func TestStalledAfterUnreadRows(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
-	d.step(reloadDone{Loaded: catalog.Loaded{Err: remote.ErrUnavailable}}.on)
+	d.step(reloadDone{Err: remote.ErrUnavailable}.on)
 	d.fill(2)
 	w.bucket.Add(memory.Fault{Ops: memory.OpPut, Err: remote.ErrUnavailable})
 	d.s.catalog.RetryNow()

@@ -21,7 +21,7 @@ func TestFollowerOfSyncedRecordsStaysInSync(t *testing.T) {
 		s.unsynced = false
 		at, _ := c.nodes[2].Position()
 		res, err := l.ReadReplica(ReplicaRequest{
-			Member: Member{Node: 2}, From: at.Next, CurrentEpoch: at.Epoch, FetchedEpoch: at.FetchedEpoch, MaxBytes: 1 << 20,
+			Node: 2, From: at.Next, CurrentEpoch: at.Epoch, FetchedEpoch: at.FetchedEpoch, MaxBytes: 1 << 20,
 		})
 		if err := c.take(2, reply{asked: at, f: Followed{Records: res.Records}, err: err}); err != nil {
 			t.Fatal(err)

@@ -79,7 +79,7 @@ func (pl *poller) queueCommit(s *state, r pollDone, res PollResult) {
 	i := slices.IndexFunc(pl.commits, func(c pollCommit) bool { return c.Group == r.request.Group && c.tokens == r.tokens })
 	if i < 0 {
 		i = len(pl.commits)
-		pl.commits = append(pl.commits, pollCommit{Progress: Progress{Group: r.request.Group, Since: r.Stored}, tokens: r.tokens})
+		pl.commits = append(pl.commits, pollCommit{Group: r.request.Group, Since: r.Stored, tokens: r.tokens})
 	}
 	c := &pl.commits[i]
 	c.responses = append(c.responses, pendingResponse{r.ticket, res})

@@ -112,7 +112,6 @@ func TestLossIsNotAcceptedWhileAReplicaFailsToAnswer(t *testing.T) {
 		r.write("a=1 b=1 | c=1 a=2 | d=1 |")
 		r.removeSecondObject(remote.SegmentKey)
 		var failure error
-		//nolint:unparam // the signature is that of the dependency
 		replica := func(context.Context, local.Range) (DiskPage, error) { return DiskPage{}, failure }
 		r.verifyWith(replica, 1)
 		for _, failure = range []error{io.ErrClosedPipe, nil} {

@@ -165,7 +165,10 @@ func (c *cluster) sendFetch(n tiers.NodeID, size int) reply {
 // fetchedBy serves a fetch and applies the follower's progress immediately, because a driven owner
 // has no loop.
 func (d *driven) fetchedBy(n tiers.NodeID, at Position, size int) (ReadResult, error) {
-	req := ReplicaRequest{Member: Member{Node: n, Epoch: d.life(n)}, From: at.Next, CurrentEpoch: at.Epoch, FetchedEpoch: at.FetchedEpoch, Erasure: at.Erasure, MaxBytes: size, MinOne: true}
+	req := ReplicaRequest{
+		Node: n, Epoch: d.life(n), From: at.Next, CurrentEpoch: at.Epoch, FetchedEpoch: at.FetchedEpoch,
+		Erasure: at.Erasure, MaxBytes: size, MinOne: true,
+	}
 	req.LastBatch = at.LastBatch
 	res, proven, err := d.serveReplica(req)
 	if proven {
@@ -466,7 +469,7 @@ func TestLateResponseIsDiscarded(t *testing.T) {
 	}
 	wantKind(t, c.take(2, twice), tiers.StaleFence)
 	c.want(2, "{2:0} [0,1) HW 0")
-	_, err := c.nodes[1].ReadReplica(ReplicaRequest{Member: Member{Node: 2}, CurrentEpoch: 1, FetchedEpoch: tiers.NoEpoch})
+	_, err := c.nodes[1].ReadReplica(ReplicaRequest{Node: 2, CurrentEpoch: 1, FetchedEpoch: tiers.NoEpoch})
 	wantKind(t, err, tiers.FencedLeaderEpoch)
 }
 

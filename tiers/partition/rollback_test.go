@@ -55,7 +55,7 @@ func TestMarkersDifferByTheirOutcome(t *testing.T) {
 }
 
 func TestOnlyALaterRecordRefutesAnEvictedLog(t *testing.T) {
-	own := probe{sample: sample{Header: batch.Header{Count: 1, MaxTimestamp: 100}}}
+	own := probe{Count: 1, MaxTimestamp: 100}
 	later, lost := own, probe{absent: local.Range{From: 2, To: 4}}
 	later.MaxTimestamp++
 	marker, future := later, later

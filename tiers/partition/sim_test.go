@@ -66,7 +66,7 @@ func newSim(t testing.TB, seed uint64, tweaks ...func(*world)) *sim {
 	s := &sim{
 		rnd: rand.New(rand.NewPCG(seed, 7)), now: time.UnixMilli(1_700_000_000_000), asleep: map[tiers.NodeID]bool{},
 		acked: map[tiers.Offset]string{}, acker: map[tiers.LeaderEpoch]tiers.NodeID{}, seen: map[tiers.NodeID]*View{},
-		clients: clients{shown: map[spot]string{}, sends: [2]sender{{known: map[int]bool{}}, {known: map[int]bool{}}}},
+		shown: map[spot]string{}, sends: [2]sender{{known: map[int]bool{}}, {known: map[int]bool{}}},
 	}
 	ack := AckFsync
 	if s.rnd.IntN(3) == 0 {

@@ -39,7 +39,7 @@ func made(end tiers.Offset, pairs ...int64) replica {
 // reports what was cut to, or that the log was taken as it is and went on to the
 // leader's end.
 func (r *replica) round(leader replica, epoch tiers.LeaderEpoch) (cut tiers.Offset, diverged bool, err error) {
-	f := FetchFacts{Watermarks: tiers.Watermarks{LogStart: leader.start, LocalLogStart: leader.start, HighWatermark: leader.end(), LogEnd: leader.end()}}
+	f := FetchFacts{LogStart: leader.start, LocalLogStart: leader.start, HighWatermark: leader.end(), LogEnd: leader.end()}
 	f.Lineage = leader.lineage().Assign(epoch, leader.end())
 	p, err := Fetch(f, FetchAsk{Offset: r.end(), LeaderEpoch: tiers.NoEpoch, LastEpoch: r.lineage().EpochFor(r.end() - 1), Replica: true})
 	if err != nil {
@@ -90,7 +90,7 @@ func TestCutVectors(t *testing.T) {
 // keeps records that the leader does not have.
 func TestWrongEpochIsNotSeen(t *testing.T) {
 	b := made(12, 1, 0, 3, 10)
-	f := FetchFacts{Watermarks: tiers.Watermarks{HighWatermark: 12, LogEnd: 12}, Lineage: b.lineage()}
+	f := FetchFacts{HighWatermark: 12, LogEnd: 12, Lineage: b.lineage()}
 	p, err := Fetch(f, FetchAsk{Offset: 10, LeaderEpoch: tiers.NoEpoch, LastEpoch: 3, Replica: true})
 	if err != nil || p.Source != Local {
 		t.Fatalf("%+v, %v", p, err)

@@ -167,7 +167,9 @@ func TestTheHoleIsCopiedNext(t *testing.T) {
 		alarm bool
 	}{{0, 40, false}, {60, 100, true}} {
 		i := slices.IndexFunc(segs, func(s LocalSegment) bool { return s.Base == c.from })
-		copied, alarm := x.Copied(remoteindex.CopyState{Truth: remoteindex.Truth{Lineage: lin(0, 0), Bound: 100}, Log: lin(0, 0), LocalFrom: c.from, LogEnd: 130})
+		copied, alarm := x.Copied(remoteindex.CopyState{
+			Lineage: lin(0, 0), Bound: 100, Log: lin(0, 0), LocalFrom: c.from, LogEnd: 130,
+		})
 		got, ok := Copy(CopyFacts{Segments: segs[i:], Copied: copied, LastStable: 130, Lineage: lin(0, 0)})
 		if alarm != c.alarm || !ok || got.Segment.Base != c.next {
 			t.Errorf("local start %d: segment %d, %v, alarm %v; want %d, %v", c.from, got.Segment.Base, ok, alarm, c.next, c.alarm)
@@ -243,8 +245,8 @@ func TestCopyMakesValidRows(t *testing.T) {
 
 func view() FetchFacts {
 	return FetchFacts{
-		Watermarks: tiers.Watermarks{LogStart: 40, LocalLogStart: 100, RemoteEnd: 120, LastStable: 130, HighWatermark: 140, LogEnd: 150},
-		Lineage:    lin(1, 40, 3, 110), LeaderEpoch: 3,
+		LogStart: 40, LocalLogStart: 100, RemoteEnd: 120, LastStable: 130, HighWatermark: 140, LogEnd: 150,
+		Lineage: lin(1, 40, 3, 110), LeaderEpoch: 3,
 	}
 }
 
@@ -290,7 +292,10 @@ func TestT2_Fetch(t *testing.T) {
 // The leader's side of replication: its response to each fetch.
 func TestFetchReportsWhereAReplicaDiverges(t *testing.T) {
 	leader := func(l tiers.Lineage, start, end tiers.Offset) FetchFacts {
-		return FetchFacts{Watermarks: tiers.Watermarks{LogStart: start, LocalLogStart: start, RemoteEnd: start, LastStable: end, HighWatermark: end, LogEnd: end}, Lineage: l, LeaderEpoch: l.Last()}
+		return FetchFacts{
+			LogStart: start, LocalLogStart: start, RemoteEnd: start, LastStable: end, HighWatermark: end,
+			LogEnd: end, Lineage: l, LeaderEpoch: l.Last(),
+		}
 	}
 	b := leader(lin(1, 0, 3, 10), 0, 12)
 	four := leader(lin(1, 0, 3, 4, 6, 10), 0, 12)

@@ -135,7 +135,7 @@ type assessment struct {
 func assess(f RebuildFacts) *assessment {
 	f.Gen = f.gen()
 	f.Found = retireReplaced(f)
-	r := &assessment{Rebuilt: Rebuilt{Gen: f.Gen, LogStart: f.LogStart}, found: f.Found}
+	r := &assessment{Gen: f.Gen, LogStart: f.LogStart, found: f.Found}
 	verdicts := r.sift(f)
 	r.history = r.chooseHistory(f, verdicts)
 	if f.Recorded != nil {

@@ -49,7 +49,7 @@ func (d *damageLog) note(e extent, err error) {
 			d.found, d.givenUp = map[tiers.Offset]Damage{}, map[tiers.Offset][]seal.Range{}
 		}
 		reason := fmt.Sprintf("write-ahead log object %s: %v", e.object.id.key(), err)
-		d.found[e.base] = Damage{Range: seal.Range{From: e.base, End: e.next}, Reason: reason}
+		d.found[e.base] = Damage{From: e.base, End: e.next, Reason: reason}
 	}
 }
 

@@ -31,7 +31,7 @@ func sample(extended bool) (object, commitLog, checkpoint []byte) {
 			e.offsets = offsetChanges{[]groupChange{{"g", set, nil}, {"gone", nil, []tiers.PartitionID{id}}}, 1}
 		}
 		if extended && events[0].kind == eventPrune {
-			abort := marker{Marker: local.Marker{ProducerID: 9, Epoch: 2, CoordinatorEpoch: 7}, offset: 110, timestamp: 2000}
+			abort := marker{ProducerID: 9, Epoch: 2, CoordinatorEpoch: 7, offset: 110, timestamp: 2000}
 			e.events = append(e.events, event{kind: eventMarker, Partition: switched(0), marker: abort})
 		}
 		if events[0].kind == eventAppend {

@@ -124,7 +124,7 @@ func (l *Log) RegisterAt(ctx context.Context, at tiers.Offset, producers []byte)
 		}
 		e.events = append(e.events, ev)
 		if ev.kind == eventCreate && at > l.p.Seal.Offset {
-			e.events = append(e.events, event{kind: eventSkip, Partition: Partition{ID: l.p.ID, Gen: l.p.Gen}, offset: at})
+			e.events = append(e.events, event{kind: eventSkip, ID: l.p.ID, Gen: l.p.Gen, offset: at})
 		}
 		return nil
 	})
@@ -183,7 +183,7 @@ func (l *Log) asLeader(ctx context.Context, kind eventKind, offset, logStart tie
 		case kind == eventSkip && offset <= st.end:
 			return nil
 		}
-		e.events = append(e.events, event{kind: kind, Partition: Partition{ID: l.p.ID, Gen: l.p.Gen, LogStart: logStart}, offset: offset})
+		e.events = append(e.events, event{kind: kind, ID: l.p.ID, Gen: l.p.Gen, LogStart: logStart, offset: offset})
 		return nil
 	})
 	return err

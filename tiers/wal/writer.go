@@ -81,7 +81,7 @@ func (l *Log) buffer(ctx context.Context, data []byte, h batch.Header, serial in
 	}
 	w.metrics.buffered.Add(float64(h.Size()))
 	p := &Pending{
-		log: l, placedBatch: placedBatch{Header: h}, data: data, size: h.Size(), serial: serial,
+		log: l, Header: h, data: data, size: h.Size(), serial: serial,
 		buffered: time.Now(), done: make(chan struct{}),
 	}
 	p.flow = l.flowOf(ctx)

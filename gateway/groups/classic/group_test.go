@@ -376,7 +376,7 @@ func TestProtocols(t *testing.T) {
 	if got := r.is(a, 0).Join; got.Protocol != "range" || string(got.Members[2].Metadata) != "c by range" {
 		t.Errorf("%+v", got)
 	}
-	s := Sync{Identity: Identity{Member: "b"}, Generation: 1, ProtocolType: "consumer", Protocol: "sticky"}
+	s := Sync{Member: "b", Generation: 1, ProtocolType: "consumer", Protocol: "sticky"}
 	r.take(r.g.Sync(r.now, 99, s))
 	r.is(99, tiers.InconsistentProtocol)
 }

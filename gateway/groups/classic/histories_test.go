@@ -88,7 +88,7 @@ func TestH11_ReaderOfPurgedHistoryRejoins(t *testing.T) {
 func TestUnknownPartitionsAreNotStored(t *testing.T) {
 	r := stable(t, "a")
 	r.again("a")
-	s := Sync{Identity: Identity{Member: "a"}, Generation: 2, Assignments: map[string][]byte{"a": assignment(0, 1, 2)}}
+	s := Sync{Member: "a", Generation: 2, Assignments: map[string][]byte{"a": assignment(0, 1, 2)}}
 	s.HistoryOf = func(p tiers.TopicPartition) History {
 		if p.Partition > 1 {
 			return History{}

@@ -58,7 +58,7 @@ func TestRevocationAcrossARestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, owned := range [][]tiers.PartitionID{nil, r.has["a"], nil} {
-		b, err := r.g.Heartbeat(r.now, r.topics, Heartbeat{Identity: Identity{Member: "a"}, Epoch: r.epochs["a"], Rebalance: -1, Owned: owned})
+		b, err := r.g.Heartbeat(r.now, r.topics, Heartbeat{Member: "a", Epoch: r.epochs["a"], Rebalance: -1, Owned: owned})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -77,7 +77,7 @@ func TestOneThingAfterAnother(t *testing.T) {
 	r := newRig(t, topic("t", 1))
 	r.beat("a", "t")
 	r.topics = []Topic{topic("t", 2)}
-	b, err := r.g.Heartbeat(r.now, r.topics, Heartbeat{Identity: Identity{Member: "a"}, Epoch: 1, Rebalance: -1})
+	b, err := r.g.Heartbeat(r.now, r.topics, Heartbeat{Member: "a", Epoch: 1, Rebalance: -1})
 	if err != nil || b.Assigned != nil {
 		t.Errorf("it received %+v, %v", b, err)
 	}
@@ -94,14 +94,14 @@ func TestOthersGiveNoTime(t *testing.T) {
 	for range 7 { // 35 seconds
 		r.pass(session / 2)
 		r.beat(string(rune('b'+len(r.has)-1)), "t")
-		_, _ = r.g.Heartbeat(r.now, r.topics, Heartbeat{Identity: Identity{Member: "a"}, Epoch: 1, Rebalance: -1})
+		_, _ = r.g.Heartbeat(r.now, r.topics, Heartbeat{Member: "a", Epoch: 1, Rebalance: -1})
 		for name := range r.has {
 			if name != "a" {
 				r.beat(name, "t")
 			}
 		}
 	}
-	_, err := r.g.Heartbeat(r.now, r.topics, Heartbeat{Identity: Identity{Member: "a"}, Epoch: 1, Rebalance: -1})
+	_, err := r.g.Heartbeat(r.now, r.topics, Heartbeat{Member: "a", Epoch: 1, Rebalance: -1})
 	wantKind(t, "a heartbeat after 30 s", err, tiers.UnknownMember)
 	delete(r.has, "a")
 	r.pass(time.Second)

@@ -43,7 +43,9 @@ func TestAssignmentWaitsForRevocation(t *testing.T) {
 func TestUnchangedHeartbeatGetsUnchangedResponse(t *testing.T) {
 	r := newRig(t, topic("t", 1))
 	r.beat("a", "t")
-	b, err := r.g.Heartbeat(r.now, r.topics, Heartbeat{Identity: Identity{Member: "a"}, Epoch: 1, Rebalance: -1, ClientID: "client", Host: "/10.0.0.1"})
+	b, err := r.g.Heartbeat(r.now, r.topics, Heartbeat{
+		Member: "a", Epoch: 1, Rebalance: -1, ClientID: "client", Host: "/10.0.0.1",
+	})
 	if err != nil || b.Assigned != nil || b.Epoch != 1 {
 		t.Errorf("%+v, %v", b, err)
 	}
@@ -117,7 +119,7 @@ func TestOmittedPartitionsRevokeNothing(t *testing.T) {
 	r.is("a=t0,t1")
 	r.beat("b", "t")
 	for range 3 {
-		h := Heartbeat{Identity: Identity{Member: "a"}, Epoch: r.epochs["a"], Rebalance: -1}
+		h := Heartbeat{Member: "a", Epoch: r.epochs["a"], Rebalance: -1}
 		if _, err := r.g.Heartbeat(r.now, r.topics, h); err != nil {
 			t.Fatal(err)
 		}
@@ -142,7 +144,7 @@ func TestMissedAssignmentIsRevoked(t *testing.T) {
 	r.has["b"] = nil // the response was lost
 	r.topics = []Topic{topic("t", 1)}
 	r.beat("b", "t")
-	if _, err := r.g.Heartbeat(r.now, r.topics, Heartbeat{Identity: Identity{Member: "b"}, Epoch: r.epochs["b"], Rebalance: -1}); err != nil {
+	if _, err := r.g.Heartbeat(r.now, r.topics, Heartbeat{Member: "b", Epoch: r.epochs["b"], Rebalance: -1}); err != nil {
 		t.Fatal(err)
 	}
 	r.beat("a", "t")
@@ -161,7 +163,7 @@ func TestMembersThatAreLost(t *testing.T) {
 	for range 4 {
 		r.pass(session - time.Second)
 		for _, name := range []string{"a", "b"} {
-			h := Heartbeat{Identity: Identity{Member: name}, Epoch: r.epochs[name], Rebalance: -1}
+			h := Heartbeat{Member: name, Epoch: r.epochs[name], Rebalance: -1}
 			if _, err := r.g.Heartbeat(r.now, r.topics, h); name == "b" && err != nil {
 				t.Fatal(err)
 			}

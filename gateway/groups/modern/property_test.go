@@ -213,7 +213,7 @@ func (w *world) pick() *consumer {
 		return alive[i]
 	}
 	w.names++
-	c := &consumer{Identity: Identity{Member: fmt.Sprint("m", w.names)}, lies: w.liars && rapid.Bool().Draw(w.rt, "lies")}
+	c := &consumer{Member: fmt.Sprint("m", w.names), lies: w.liars && rapid.Bool().Draw(w.rt, "lies")}
 	if rapid.IntRange(0, 3).Draw(w.rt, "static") == 0 {
 		c.Instance = fmt.Sprint("@", rapid.IntRange(0, 1).Draw(w.rt, "instance"))
 	}

@@ -61,7 +61,7 @@ func TestRevocationIsDurable(t *testing.T) {
 	r.beat("a", "t")
 	r.restart()
 	for range 2 {
-		b, err := r.g.Heartbeat(r.now, r.topics, Heartbeat{Identity: Identity{Member: "a"}, Epoch: r.epochs["a"], Rebalance: -1})
+		b, err := r.g.Heartbeat(r.now, r.topics, Heartbeat{Member: "a", Epoch: r.epochs["a"], Rebalance: -1})
 		if err != nil {
 			t.Fatal(err)
 		}

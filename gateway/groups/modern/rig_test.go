@@ -47,8 +47,10 @@ func topic(name string, partitions int) Topic {
 // heartbeatOf returns a heartbeat of a member that subscribes to topics. A name that begins with @
 // is static, and the part before the slash is its instance ID.
 func heartbeatOf(name string, epoch int32, topics ...string) Heartbeat {
-	h := Heartbeat{Epoch: epoch, ClientID: "client", Host: "/10.0.0.1", Rebalance: 30 * time.Second, Names: topics, Owned: []tiers.PartitionID{}}
-	h.Member = name
+	h := Heartbeat{
+		Epoch: epoch, ClientID: "client", Host: "/10.0.0.1", Rebalance: 30 * time.Second, Names: topics,
+		Owned: []tiers.PartitionID{}, Member: name,
+	}
 	if strings.HasPrefix(name, "@") {
 		h.Instance, _, _ = strings.Cut(name, "/")
 	}

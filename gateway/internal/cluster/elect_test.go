@@ -20,7 +20,7 @@ func nodes(letters string) *State {
 	s := &State{}
 	for i, c := range letters {
 		status := map[rune]Status{'o': Online, 'd': Online, 'x': Offline, 's': Stopping, 'q': Online}[c]
-		n := Node{NodeInfo: control.NodeInfo{ID: tiers.NodeID(i + 1)}, Status: status, Drained: c == 'd'}
+		n := Node{ID: tiers.NodeID(i + 1), Status: status, Drained: c == 'd'}
 		if c != 'q' && c != 'x' {
 			n.Lease = time.Second
 		}

@@ -185,7 +185,7 @@ func (m *Member) register(ctx context.Context, disk Disk, claim *compare.Claim) 
 	}
 	_, err := m.insist(ctx, func(s *State) error {
 		if s.Node(m.o.Node) == nil {
-			s.Nodes = append(s.Nodes, Node{NodeInfo: control.NodeInfo{ID: m.o.Node}, Newcomer: s.record.Rev > 0})
+			s.Nodes = append(s.Nodes, Node{ID: m.o.Node, Newcomer: s.record.Rev > 0})
 			slices.SortFunc(s.Nodes, func(a, b Node) int { return cmp.Compare(a.ID, b.ID) })
 		}
 		n := s.Node(m.o.Node)

@@ -34,8 +34,8 @@ func TestOutageEndsWhenAnotherNodeReturnsWithTheDatabase(t *testing.T) {
 		m.lease.grant.Store(&grant{at: time.Now().Add(-time.Minute)})
 		m.lease.outage.Store(&grant{at: time.Now()})
 		m.state.Store(&State{Nodes: []Node{
-			{NodeInfo: control.NodeInfo{ID: 2}, Process: "a", Status: Online},
-			{NodeInfo: control.NodeInfo{ID: 3}, Process: "b", Status: Offline},
+			{ID: 2, Process: "a", Status: Online},
+			{ID: 3, Process: "b", Status: Offline},
 		}})
 		for _, step := range []struct {
 			ping   Ping
@@ -59,7 +59,7 @@ func TestNodePingsAsSoonAsItHasTheDatabaseAgain(t *testing.T) {
 		m := &Member{o: Options{Node: 1, Lease: 10 * time.Second}, life: t.Context()}
 		m.applied.Store(&Progress{})
 		m.lease.grant.Store(&grant{at: time.Now().Add(-time.Minute)})
-		m.state.Store(&State{Nodes: []Node{{NodeInfo: control.NodeInfo{ID: 2}, Process: newProcessID(), Status: Online}}})
+		m.state.Store(&State{Nodes: []Node{{ID: 2, Process: newProcessID(), Status: Online}}})
 		var leased []bool
 		probe := &peerProbe{Member: m, ping: func(_ context.Context, _ tiers.NodeID, p Ping) (Pong, error) {
 			leased = append(leased, p.Leased)

@@ -20,7 +20,7 @@ func TestNoHistoryReachesTheEpochsOfALaterOne(t *testing.T) {
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		now := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
-		states := []database{{State: State{Nodes: []Node{{Renewed: now}}}}}
+		states := []database{{Nodes: []Node{{Renewed: now}}}}
 		var highest tiers.LeaderEpoch
 		for range 30 {
 			states = states[:len(states)-rapid.IntRange(0, len(states)-1).Draw(t, "lost")]
@@ -46,7 +46,7 @@ func TestNoHistoryReachesTheEpochsOfALaterOne(t *testing.T) {
 
 func TestNoGapHidesTheEpochsOfAnEarlierRelease(t *testing.T) {
 	old := func(status Status) Node { return Node{Process: "id/level-4", Status: status} }
-	upgraded := Node{NodeInfo: control.NodeInfo{ID: 1}, Process: newProcessID(), Status: Online}
+	upgraded := Node{ID: 1, Process: newProcessID(), Status: Online}
 	for name, c := range map[string]struct {
 		nodes []Node
 		skips bool

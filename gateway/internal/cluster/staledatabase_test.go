@@ -56,7 +56,7 @@ func TestDiskNotesARestartThatNoGapHasFollowed(t *testing.T) {
 			t.Errorf("%s: got %+v", name, w)
 		}
 	}
-	beside := State{Nodes: []Node{{Disk: "disk"}, {NodeInfo: control.NodeInfo{ID: 1}, Status: Online}}}
+	beside := State{Nodes: []Node{{Disk: "disk"}, {ID: 1, Status: Online}}}
 	if w := crashed.observe(&beside, 0, "disk"); !w.Mixed {
 		t.Errorf("beside an earlier release: got %+v", w)
 	}

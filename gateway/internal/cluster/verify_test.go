@@ -65,7 +65,7 @@ func TestDatabaseRestartsUnderARunningNode(t *testing.T) {
 				must(store.CreateTopic(ctx, m.Session(), control.NewTopic{Name: "t", Partitions: 1}))
 				must(m.update(ctx, func(s *State) error {
 					if c.absent != "" {
-						s.Nodes = append(s.Nodes, Node{NodeInfo: control.NodeInfo{ID: 2}, Process: c.absent, Status: Offline})
+						s.Nodes = append(s.Nodes, Node{ID: 2, Process: c.absent, Status: Offline})
 					}
 					return nil
 				}))

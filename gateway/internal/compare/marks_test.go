@@ -185,12 +185,12 @@ func TestFirstStartAfterARollback(t *testing.T) {
 		seen Claim
 		want time.Time
 	}{
-		"ran past the snapshot":     {Claim{Marks: snapshot, Holder: Holder{Reached: ran(40)}}, time.UnixMilli(100)},
-		"missed an earlier start":   {Claim{Marks: first, Holder: Holder{Reached: ran(12)}}, time.UnixMilli(200)},
+		"ran past the snapshot":     {Claim{Marks: snapshot, Reached: ran(40)}, time.UnixMilli(100)},
+		"missed an earlier start":   {Claim{Marks: first, Reached: ran(12)}, time.UnixMilli(200)},
 		"has seen the last start":   {Claim{Marks: restored}, time.Time{}},
 		"has no start of this list": {Claim{Marks: withStarts(Marks{}, ran(1), 5)}, time.Time{}},
 		"ran without any of them": {
-			Claim{Marks: withStarts(Marks{}, ran(1), 5), Holder: Holder{Reached: ran(40)}}, time.UnixMilli(100),
+			Claim{Marks: withStarts(Marks{}, ran(1), 5), Reached: ran(40)}, time.UnixMilli(100),
 		},
 	} {
 		if got := restored.FirstAfterRollback(&c.seen); !got.Equal(c.want) {

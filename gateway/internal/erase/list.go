@@ -46,8 +46,8 @@ const notACell = -1
 // Prefix selects the keys that begin with a prefix, which must not be empty.
 func Prefix(prefix []byte, encoding dataset.Encoding) List {
 	return List{
-		Keys:        Keys{Set: dataset.Of(prefix), PrefixLength: len(prefix)},
-		ListOptions: ListOptions{Encoding: encoding, Literal: true},
+		Set: dataset.Of(prefix), PrefixLength: len(prefix),
+		Encoding: encoding, Literal: true,
 	}
 }
 

@@ -182,7 +182,7 @@ func (t *trashScan) walJudge(ctx context.Context) selection.Judge {
 
 // read dooms an object that is damaged, because it may hold any record.
 func (t *trashScan) read(ctx context.Context, o trash.Object) (scanned, error) {
-	out := scanned{Erasure: trash.Erasure{Object: o}}
+	out := scanned{Object: o}
 	err := t.bin.Scan(ctx, o, func(b batch.Batch) error { return t.readBatch(o, b, &out) })
 	if t.search != nil {
 		out.findings, t.search.findings, t.search.opaqueKeys = t.search.result(), nil, 0

@@ -145,7 +145,7 @@ func (e *Evictor) round(ctx context.Context) (busy bool) {
 	disk := e.space(room)
 	switch {
 	case disk.Ample():
-		e.last = plan{Decision: eviction.Decision{Headroom: eviction.Headroom(disk.Total)}, disk: disk}
+		e.last = plan{Headroom: eviction.Headroom(disk.Total), disk: disk}
 		e.waits, e.outage.since = nil, time.Time{}
 	case gate.Waiting > 0 || room.Full != nil || !e.last.holdsFor(disk):
 		e.last = e.plan(ctx, disk)

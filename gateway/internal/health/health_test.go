@@ -30,10 +30,10 @@ func TestEachFaultHasItsOwnWarning(t *testing.T) {
 		Full: errors.New("disk full"), Sweeping: errors.New("partial"),
 		Offline: []string{"orders-1"}, OfflineAt: []tiers.TopicPartition{{Topic: "orders", Partition: 1}},
 		Stalled: 3, StalledBy: &broker.CopiesFail{
-			Partition: "orders-0", CopyTrouble: partition.CopyTrouble{Since: epoch, Err: errors.New("no route")},
+			Partition: "orders-0", Since: epoch, Err: errors.New("no route"),
 		},
 		Gone: 2, GoneBy: &broker.Gone{
-			Partition: "orders-2", Gone: partition.Gone{At: epoch, Base: 5, End: 9, Err: errors.New("no such object")},
+			Partition: "orders-2", At: epoch, Base: 5, End: 9, Err: errors.New("no such object"),
 		},
 	}
 	got := strings.Join(warnings(h), "\n")
@@ -66,7 +66,7 @@ func TestClaimThatCannotBeReadIsAWarning(t *testing.T) {
 
 func TestHeldPartitionsAreNamed(t *testing.T) {
 	of := func(name string, base tiers.Offset) broker.Held {
-		return broker.Held{Partition: name, Future: plan.Future{Base: base, Next: base + 10, MaxTimestamp: 4070908800000}}
+		return broker.Held{Partition: name, Base: base, Next: base + 10, MaxTimestamp: 4070908800000}
 	}
 	h := broker.Health{Held: 7, HeldBy: []broker.Held{of("my-orders-0", 5), of("orders-3", 90)}}
 	want := []string{"records dated in the future block retention.ms in 7 of this node's partitions: " +

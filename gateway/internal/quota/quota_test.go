@@ -47,8 +47,8 @@ func TestInvalidChanges(t *testing.T) {
 	ana := Entity{User: "ana"}
 	for _, c := range []Change{
 		{},
-		{Entity: Entity{User: "ana", DefaultUser: true}},
-		{Entity: Entity{ClientID: "\xff"}},
+		{User: "ana", DefaultUser: true},
+		{ClientID: "\xff"},
 		{ana, map[Kind]*float64{"speed": new(1.0)}},
 		{ana, map[Kind]*float64{Produce: new(0.0)}},
 		{ana, map[Kind]*float64{Produce: new(1.5)}},

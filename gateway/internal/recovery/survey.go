@@ -133,7 +133,7 @@ func (s *Survey) Outdated(c Choice) string {
 
 // Inspect surveys a site. The caller must close the Survey before it changes anything.
 func Inspect(ctx context.Context, site Site) (*Survey, error) {
-	s := &Survey{Facts: Facts{Shared: site.Shared, Logs: site.Shared || site.HasDirs}, site: site}
+	s := &Survey{Shared: site.Shared, Logs: site.Shared || site.HasDirs, site: site}
 	s.members.State = new(cluster.State)
 	if err := s.inspect(ctx); err != nil {
 		s.Close()

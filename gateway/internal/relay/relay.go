@@ -133,7 +133,7 @@ func (r *Relay) read(ctx context.Context, req *request) (_ []answer, records []b
 	before := req.readRequest(req.queries[0])
 	before.Isolation = partition.ReadUncommitted
 	l, err := o.Locate(ctx, before)
-	a := answer{Location: partition.Location{Watermarks: l.Watermarks, History: l.History, Epoch: l.Epoch}}
+	a := answer{Watermarks: l.Watermarks, History: l.History, Epoch: l.Epoch}
 	if a.fail(err); err != nil {
 		return []answer{a}, nil
 	}
@@ -149,8 +149,10 @@ func (r *Relay) read(ctx context.Context, req *request) (_ []answer, records []b
 // unreachable answers a query that no leader has seen. NotLeader makes the client refresh its metadata.
 func unreachable(query int, err error) answer {
 	none := tiers.NoOffset
-	a := answer{query: query, kind: tiers.NotLeader, failure: err.Error()}
-	a.Watermarks = tiers.Watermarks{LogStart: none, LocalLogStart: none, LastStable: none, HighWatermark: none}
+	a := answer{
+		query: query, kind: tiers.NotLeader, failure: err.Error(),
+		Watermarks: tiers.Watermarks{LogStart: none, LocalLogStart: none, LastStable: none, HighWatermark: none},
+	}
 	return a
 }
 

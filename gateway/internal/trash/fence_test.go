@@ -68,7 +68,7 @@ func newFenceRig(t *testing.T) *fenceRig {
 	})
 	r.original = storeNine(t, r.Bin)
 	r.manifest = Manifest{
-		Range:  Range{Partition: r.original.Partition, Gen: 1, To: 9, Cause: Deleted, At: 1, Bytes: r.original.Size},
+		Partition: r.original.Partition, Gen: 1, To: 9, Cause: Deleted, At: 1, Bytes: r.original.Size,
 		Pieces: []Piece{pieceOf(r.original, 0, 9)},
 	}
 	if err := r.Put(t.Context(), r.manifest); err != nil {

@@ -120,7 +120,7 @@ type Commit struct {
 
 // ManifestOf returns the manifest of a span, without a cause.
 func ManifestOf(s partition.Span) Manifest {
-	m := Manifest{Range: Range{Partition: s.ID, Gen: s.Gen, From: s.Truth.Start, To: s.Truth.Bound}}
+	m := Manifest{Partition: s.ID, Gen: s.Gen, From: s.Truth.Start, To: s.Truth.Bound}
 	for p := range (&storedlog.Log{Index: s.Index, Truth: s.Truth}).Pieces(m.From, m.To) {
 		m.Pieces = append(m.Pieces, pieceOf(p.Segment, p.From, p.End))
 	}

@@ -47,7 +47,7 @@ func TestRewriteKeepsExactlyTheOtherRemovedRecords(t *testing.T) {
 			for _, f := range c.faults {
 				bucket.Add(f)
 			}
-			e := Erasure{Object: Object{RemoteSegment: original, keepBelow: 8}}
+			e := Erasure{RemoteSegment: original, keepBelow: 8}
 			for _, at := range []int64{1, 3, 4, 5} {
 				e.Drop.Add(at)
 			}
@@ -55,7 +55,7 @@ func TestRewriteKeepsExactlyTheOtherRemovedRecords(t *testing.T) {
 			if err != nil || len(rewrites) != c.segments || len(bucket.Keys("")) != 2+2*c.segments {
 				t.Fatalf("%+v in %q: %v", rewrites, bucket.Keys(""), err)
 			}
-			m := Manifest{Range: Range{Gen: 1, To: 9}, Pieces: []Piece{pieceOf(original, 0, 9)}}
+			m := Manifest{Gen: 1, To: 9, Pieces: []Piece{pieceOf(original, 0, 9)}}
 			m.replace(original.ID, rewrites)
 			m, err = decodeManifest(m.Range, m.encode())
 			if err != nil || len(m.Gaps()) > 0 || m.Pieces[c.segments] != pieceOf(original, 8, 9) {
@@ -78,7 +78,7 @@ func TestRewriteKeepsExactlyTheOtherRemovedRecords(t *testing.T) {
 func TestRewriteStoresNoSegmentBelowTheRemovedRecords(t *testing.T) {
 	b := New(Options{Bucket: memory.New()})
 	original := storeNine(t, b)
-	e := Erasure{Object: Object{RemoteSegment: original, keepFrom: 6, keepBelow: 9}}
+	e := Erasure{RemoteSegment: original, keepFrom: 6, keepBelow: 9}
 	e.Drop.Add(1)
 	e.Drop.Add(7)
 	rewrites, err := b.rewrite(t.Context(), e, 1)

@@ -120,7 +120,7 @@ func (s Stored) EachWhole(
 			}
 			if deleted && !hasDeletion[index] {
 				r := Range{Partition: tiers.PartitionID{Topic: v.ID, Index: index}, Cause: Deleted}
-				uses = append(uses, Use{Manifest: Manifest{Range: r}, Absent: true})
+				uses = append(uses, Use{Range: r, Absent: true})
 			}
 			for i := range uses {
 				uses[i].Whole = true

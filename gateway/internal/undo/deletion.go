@@ -65,7 +65,7 @@ func (s *Service) newDeletion(t control.Topic) *deletion {
 		what.Histories = append(what.Histories, broker.History{Partition: p.Index, Gen: p.Gen})
 	}
 	keep := time.Duration(t.Deletion().KeepMs) * time.Millisecond
-	return &deletion{removal: removal{Service: s, Removal: what, keep: keep}, ends: map[int32]tiers.Offset{}}
+	return &deletion{Service: s, Removal: what, keep: keep, ends: map[int32]tiers.Offset{}}
 }
 
 // step makes one attempt, and stores its obstacle.

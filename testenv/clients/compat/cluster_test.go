@@ -40,7 +40,7 @@ func newCluster(t *testing.T) *cluster {
 	binary.Build(t) // does not count against the timeout
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	t.Cleanup(cancel)
-	c := &cluster{ecosystem: ecosystem{T: t, ctx: ctx}, pg: pgsrv.Start(t), schema: "first"}
+	c := &cluster{T: t, ctx: ctx, pg: pgsrv.Start(t), schema: "first"}
 	bucket := s3srv.Start(t).Bucket(t)
 	c.s3 = faultproxy.NewLink(t, strings.TrimPrefix(bucket.Endpoint, "http://"))
 	bucket.Endpoint = "http://" + c.s3.Addr

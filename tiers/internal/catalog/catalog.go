@@ -74,7 +74,7 @@ type Catalog struct {
 
 // New returns a Catalog without an index. The caller must call LoadNow first.
 func New(o Options) *Catalog {
-	return &Catalog{o: o, deletions: deletions{byID: map[tiers.SegmentID]*Obsolete{}}}
+	return &Catalog{o: o, byID: map[tiers.SegmentID]*Obsolete{}}
 }
 
 // Index returns the current index. The result is immutable.

@@ -40,7 +40,7 @@ func TestMergePlan(t *testing.T) {
 			r[0].MaxTimestamp, r[1].MaxTimestamp, r[1].Size = -1, -1, batch.HeaderSize
 		}, "3-6"},
 	} {
-		plan := MergePlan{Merging: Merging{On: true, Span: week, Bytes: 1 << 20}, Now: 72 * hour}
+		plan := MergePlan{On: true, Span: week, Bytes: 1 << 20, Now: 72 * hour}
 		segments := make(rows, 6) // three a day, of ten offsets each
 		for i := range segments {
 			base, at := tiers.Offset(10*i), int64(i)*8*hour

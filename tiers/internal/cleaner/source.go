@@ -31,7 +31,9 @@ func Units(v *view.View, onDisk []local.Segment, limit tiers.Offset, validOnly b
 	} else {
 		for _, seg := range onDisk {
 			if !seg.Active && seg.Next > v.LogStart {
-				units = append(units, Unit{Segment: Segment{Base: seg.Base, End: seg.Next, Size: seg.Size, MaxTimestamp: seg.MaxTimestamp, Local: true}})
+				units = append(units, Unit{
+					Base: seg.Base, End: seg.Next, Size: seg.Size, MaxTimestamp: seg.MaxTimestamp, Local: true,
+				})
 			}
 		}
 	}
@@ -55,7 +57,7 @@ func remoteUnits(v *view.View, validOnly bool) (units []Unit) {
 			continue
 		}
 		if len(units) == 0 || row.Base >= units[len(units)-1].End {
-			units = append(units, Unit{Segment: Segment{Base: row.Base, MaxTimestamp: -1, Local: row.Base >= v.Files.Start()}})
+			units = append(units, Unit{Base: row.Base, MaxTimestamp: -1, Local: row.Base >= v.Files.Start()})
 		}
 		u := &units[len(units)-1]
 		u.End, u.Size, u.MaxTimestamp = max(u.End, row.End), u.Size+row.Size, max(u.MaxTimestamp, row.MaxTimestamp)

@@ -12,8 +12,8 @@ import (
 // watermark in that of the end of the WAL.
 func TestSpecialOffsets(t *testing.T) {
 	known := &view.View{
-		Watermarks: tiers.Watermarks{LogStart: 40, LocalLogStart: 100, RemoteEnd: 120, LastStable: 130, HighWatermark: 140, LogEnd: 150},
-		Authority:  view.Authority{Lineage: tiers.Lineage{{Epoch: 1, Start: 40}, {Epoch: 3, Start: 110}}}, Tiered: true,
+		LogStart: 40, LocalLogStart: 100, RemoteEnd: 120, LastStable: 130, HighWatermark: 140, LogEnd: 150,
+		Lineage: tiers.Lineage{{Epoch: 1, Start: 40}, {Epoch: 3, Start: 110}}, Tiered: true,
 	}
 	for ts, want := range map[int64]string{
 		Earliest: "40@-1/1", EarliestLocal: "100@-1/1", Latest: "140@-1/3", LatestTiered: "119@-1/3", EarliestPendingUpload: "120@-1/3",

@@ -66,7 +66,7 @@ func (n *Nearby) read(ctx context.Context, l *Location, r Request) (res Result, 
 	if res, ok := n.readReplica(l, r); ok {
 		return res, nil
 	}
-	rd := &Reader{Partition: Partition{Place: n.Place, Cache: n.Cache}}
+	rd := &Reader{Place: n.Place, Cache: n.Cache}
 	switch cached := n.usesWAL(l) && n.WAL.Cached(r.From); {
 	case !cached && r.LocalOnly:
 	case cached || n.usesWAL(l) && l.Segment == nil:

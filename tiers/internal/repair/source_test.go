@@ -17,7 +17,7 @@ func FuzzPage(f *testing.F) {
 	f.Add(slices.Concat(batch.Gap(3, 4, 1), batch.Gap(4, 12, 1)), int64(2))
 	f.Add(batch.Gap(0, 9, 1)[:40], int64(-1))
 	f.Fuzz(func(t *testing.T, records []byte, segmentEnd int64) {
-		v := &view.View{Authority: view.Authority{Lineage: tiers.Lineage{{Epoch: 1}}}}
+		v := &view.View{Lineage: tiers.Lineage{{Epoch: 1}}}
 		r := absent(v, local.Range{To: 9}, func(context.Context, local.Range) (Page, error) {
 			return Page{Records: slices.Clone(records), Segment: local.Range{To: tiers.Offset(segmentEnd)}}, nil
 		})

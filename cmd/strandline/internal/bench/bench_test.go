@@ -41,16 +41,16 @@ func fake(t *testing.T) *kfake.Cluster {
 
 func produceOptions(brokers []string, records int64) ProduceOptions {
 	return ProduceOptions{
-		Target:       Target{Brokers: brokers, Topic: TopicPrefix},
-		TopicOptions: TopicOptions{Create: true, Partitions: 4, Replicas: 1},
-		Limits:       Limits{Records: records},
-		RecordSize:   100, Fill: FillRandom, Acks: "all", Compression: "none", Clients: 1, Buffered: 1000, Idempotent: true,
+		Brokers: brokers, Topic: TopicPrefix,
+		Create: true, Partitions: 4, Replicas: 1,
+		Records:    records,
+		RecordSize: 100, Fill: FillRandom, Acks: "all", Compression: "none", Clients: 1, Buffered: 1000, Idempotent: true,
 	}
 }
 
 func consumeOptions(brokers []string) ConsumeOptions {
 	return ConsumeOptions{
-		Target: Target{Brokers: brokers, Topic: TopicPrefix}, Clients: 1, MaxBytes: 1 << 20, MaxPartitionBytes: 1 << 20, Verify: true,
+		Brokers: brokers, Topic: TopicPrefix, Clients: 1, MaxBytes: 1 << 20, MaxPartitionBytes: 1 << 20, Verify: true,
 	}
 }
 
@@ -454,7 +454,9 @@ func TestErrorsOfTheServer(t *testing.T) {
 	if target.explain(nil) != nil {
 		t.Error("an error of nothing")
 	}
-	if _, err := Consume(t.Context(), ConsumeOptions{Target: Target{Brokers: []string{seeded(t)}, Topic: TopicPrefix}, Clients: 1, MaxBytes: 1, MaxPartitionBytes: 1}); err == nil || !strings.Contains(err.Error(), "is empty") {
+	if _, err := Consume(t.Context(), ConsumeOptions{
+		Brokers: []string{seeded(t)}, Topic: TopicPrefix, Clients: 1, MaxBytes: 1, MaxPartitionBytes: 1,
+	}); err == nil || !strings.Contains(err.Error(), "is empty") {
 		t.Error(err)
 	}
 }

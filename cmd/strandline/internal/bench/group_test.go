@@ -16,7 +16,7 @@ import (
 
 func groupOptions(brokers []string, protocol string) GroupOptions {
 	return GroupOptions{
-		Target: Target{Brokers: brokers, Topic: TopicPrefix}, TopicOptions: TopicOptions{Create: true, Cleanup: true, Partitions: 7, Replicas: 1},
+		Brokers: brokers, Topic: TopicPrefix, Create: true, Cleanup: true, Partitions: 7, Replicas: 1,
 		Members: 3, Protocol: protocol, Duration: 50 * time.Millisecond, Rebalances: 3, Heartbeat: 10 * time.Millisecond,
 	}
 }

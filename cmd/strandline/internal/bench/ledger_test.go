@@ -26,14 +26,14 @@ func book(entries ...entry) *ledger {
 }
 
 func rec(partition int32, producer uint32, number uint64) entry {
-	return entry{partition: partition, stamp: stamp{run: 1, producer: producer, number: number}}
+	return entry{partition: partition, run: 1, producer: producer, number: number}
 }
 
 func TestLedger(t *testing.T) {
 	t.Parallel()
 	flip := func(b []byte) []byte { b[40] ^= 1; return b }
 	foreign := func([]byte) []byte { return []byte("a record of another client") }
-	huge := entry{stamp: stamp{run: 1, number: maxNumber}}
+	huge := entry{run: 1, number: maxNumber}
 	for name, c := range map[string]struct {
 		entries  []entry
 		want     Verification
