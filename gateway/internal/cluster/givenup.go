@@ -24,14 +24,9 @@ func nodeKey(id tiers.NodeID) string { return fmt.Sprint("node-", id) }
 
 func partitionKey(id tiers.PartitionID) string { return fmt.Sprint(id.Topic.Hex(), "-", id.Index) }
 
-// until returns the time up to which the logs that a node has created of a partition were given up. A removal counts
-// only in a later database, because until then a partition without a leader has not gone on.
-func (g givenUp) until(s *State, node tiers.NodeID, id tiers.PartitionID) time.Time {
-	elected, removed := g[partitionKey(id)], g[nodeKey(node)]
-	if removed.After(elected) && removed.Before(s.Claim.Since) {
-		return removed
-	}
-	return elected
+// covers reports whether a log that a node has created at a time was given up.
+func (g givenUp) covers(node tiers.NodeID, id tiers.PartitionID, created time.Time) bool {
+	return created.Before(g[nodeKey(node)]) || created.Before(g[partitionKey(id)])
 }
 
 func (m *Member) readGivenUp(ctx context.Context) (g givenUp, _ error) {

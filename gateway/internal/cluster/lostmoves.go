@@ -143,7 +143,7 @@ func (m *Member) addMovedLogs(
 			}
 			id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
 			at, err := disk.CreatedAt(id, p.Gen)
-			moved[id] = at.After(known.After) && at.After(givenUp.until(m.State(), m.o.Node, id))
+			moved[id] = at.After(known.After) && !givenUp.covers(m.o.Node, id, at)
 			if moved[id] && !p.Seal.Sealed() { // first, because a repeated start finds the node among the replicas
 				err = disk.MarkAdded(id, p.Gen)
 			}
