@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/local"
 )
 
 // sample returns a WAL object, a commit log with every kind of event, and the resulting checkpoint.

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/testenv/bubble"
 	"github.com/strandline-io/strandline/tiers"
 )

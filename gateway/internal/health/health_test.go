@@ -13,8 +13,6 @@ import (
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/partition"
-	"github.com/strandline-io/strandline/tiers/plan"
 )
 
 // warnings returns the warnings of /readyz for a single node.

@@ -151,7 +151,7 @@ func unreachable(query int, err error) answer {
 	none := tiers.NoOffset
 	a := answer{
 		query: query, kind: tiers.NotLeader, failure: err.Error(),
-		Watermarks: tiers.Watermarks{LogStart: none, LocalLogStart: none, LastStable: none, HighWatermark: none},
+		LogStart: none, LocalLogStart: none, LastStable: none, HighWatermark: none,
 	}
 	return a
 }
