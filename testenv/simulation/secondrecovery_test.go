@@ -21,7 +21,11 @@ import (
 func (w *world) loseMove(configs settings, loss string) *partition {
 	a, c := w.machines[0], w.machines[2]
 	p := w.createOld(configs, a)
-	backup, older := w.firstRound(a), w.stores().clone()
+	backup := w.firstRound(a)
+	if loss == "rollback and bucket" { // so that the recovery keeps the rolled-back database
+		w.createOn("later", nil, a)
+	}
+	older := w.stores().clone()
 	w.moveAndWrite(p, a, c)
 	w.restoreSharedStores(older)
 	switch loss {
@@ -65,6 +69,9 @@ func (w *world) loseAndRecover(on *machine, loss string, backup *memory.Bucket) 
 	} else {
 		backup = nil
 	}
+	if loss == "claim" {
+		w.removeObjects("cluster/claim")
+	}
 	if loss == "database" || loss == "both" {
 		w.dropDatabase()
 	}
@@ -81,7 +88,9 @@ func TestMovedLogOutlastsTwoLosses(t *testing.T) {
 		{"both", "no start", "bucket"},
 		{"rollback", "unmounted", "both"},
 		{"rollback and bucket", "stopped", "bucket"},
+		{"rollback and bucket", "unmounted", "bucket"},
 		{"rollback and bucket", "no start", "bucket"},
+		{"missed rollback", "stopped", "claim"},
 		{"missed rollback", "no start", "both"},
 	} {
 		t.Run(fmt.Sprint(c), func(t *testing.T) {
@@ -216,7 +225,7 @@ func TestAddedLogKeepsACopyOfWhatItTruncates(t *testing.T) {
 		p := w.loseMove(settings{}, "both")
 		w.withEmptyDisks(c)
 		w.loseAndRecover(a, "database", nil)
-		w.startInTurn(0, 1, 2)
+		w.startInTurn(2, 0, 1)
 		w.produce(p, "next")
 		w.wantValues(p, "old", "next")
 		w.wantSetAside(c, "new")

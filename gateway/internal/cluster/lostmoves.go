@@ -18,6 +18,10 @@ type LostMoves struct {
 	Assignments // with which a recovery has filled the database
 	// Missed has older assignments for single nodes, whose disks the database has not seen since those.
 	Missed map[tiers.NodeID]Missed `json:"missed,omitempty"`
+	// Earlier is Assignments of the database that the recovery has continued. They apply to a directory that has not run
+	// since EarlierUntil, as when its node has started without it.
+	Earlier      Assignments `json:"earlier,omitzero"`
+	EarlierUntil time.Time   `json:"earlier_until,omitzero"`
 	// Returned is when a node last replaced its directory with one that had missed a recovery. The other nodes may have
 	// run without their volumes too, so their earlier starts no longer count.
 	Returned time.Time `json:"returned,omitzero"`

@@ -34,8 +34,18 @@ type Missed struct {
 	Disk string `json:"disk,omitempty"`
 }
 
-// Unseen returns the LostMoves.Missed of a recovery that continues this database.
-func (s *State) Unseen() map[tiers.NodeID]Missed {
+// Continued returns the LostMoves of a recovery that continues this database, without the nodes to await.
+func (s *State) Continued() LostMoves {
+	l := LostMoves{Assignments: s.LostMoves.Assignments, Missed: s.unseen()}
+	if s.Claim.Ran > 0 { // otherwise no node of this release has run on it
+		l.After, l.Rev = time.UnixMilli(s.Claim.Ran).UTC(), 0
+		l.Earlier, l.EarlierUntil = s.LostMoves.Assignments, s.Claim.Since
+	}
+	return l
+}
+
+// unseen returns the last assignments that the database knows of the nodes that it still awaits.
+func (s *State) unseen() map[tiers.NodeID]Missed {
 	unseen := map[tiers.NodeID]Missed{}
 	for _, id := range s.PossibleHolders() {
 		known := s.LostMoves.Assignments
@@ -59,6 +69,9 @@ func (s *State) Unseen() map[tiers.NodeID]Missed {
 func (l *LostMoves) MissedBy(id tiers.NodeID, disk Disk, claim *compare.Claim) (Assignments, bool) {
 	candidates := []Assignments{l.Missed[id].Assignments, l.Assignments}
 	if l.Assignments != (Assignments{}) && disk.Claim != nil { // only a recovery adds logs
+		if time.UnixMilli(disk.Claim.Reached.Ran).Before(l.EarlierUntil) {
+			candidates = append(candidates, l.Earlier)
+		}
 		for _, h := range claim.RebuildsSince(disk.Claim) {
 			if h.Copied != 0 {
 				candidates = append(candidates, Assignments{After: time.UnixMilli(h.Copied).UTC()})

@@ -4,7 +4,6 @@ package recovery
 
 import (
 	"slices"
-	"time"
 
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/internal/compare"
@@ -18,10 +17,8 @@ func (s *Survey) LostMoves(c Choice) (lost cluster.LostMoves) {
 	switch {
 	case !s.Shared:
 		return lost
-	case s.members.Claim.Ran > 0 && (c.KeepDatabase || s.Source(c).Age == compare.Same):
-		lost.After, lost.Missed = time.UnixMilli(s.members.Claim.Ran).UTC(), s.members.Unseen()
-	case c.KeepDatabase: // on which no node of this release has run
-		lost.Assignments, lost.Missed = s.members.LostMoves.Assignments, s.members.Unseen()
+	case c.KeepDatabase || s.members.Claim.Ran > 0 && s.Source(c).Age == compare.Same:
+		lost = s.members.Continued()
 	case src.Backup != nil:
 		lost.After, outdated = src.Backup.At, true
 	default:
