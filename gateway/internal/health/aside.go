@@ -53,9 +53,9 @@ func asideSteps(logs []broker.AsideLog) (steps []client.Step) {
 			"`strandline import TOPIC --log-dir DIR --yes`"))
 	}
 	if slices.ContainsFunc(logs, func(l broker.AsideLog) bool { return l.HasSaved }) {
-		steps = append(steps, run("a .stray or .damaged file is needed if its partition has ever lost records, or "+
-			"fails this check; to keep its records, copy it alone to DIR/TOPIC-0 with .log after its 20 digits, and "+
-			"import that", "verify --deep"))
+		steps = append(steps, run("to keep the records of a .stray or .damaged file, copy it alone to DIR/TOPIC-0 with "+
+			".log after its 20 digits, and import that; you need them if its partition has ever lost records, or "+
+			"fails this check", "verify --deep"))
 	}
 	return append(steps, recheck("remove each directory once you have the records that you need"))
 }
