@@ -33,6 +33,10 @@ func (w *world) loseMove(configs settings, loss string) *partition {
 		return p
 	case "rollback":
 		backup = nil
+	case "rollback and database": // without a disk, the recovery lists no nodes to await
+		backup = nil
+		w.dropDatabase()
+		defer w.unmount(a)(a)
 	case "rollback and bucket":
 		w.bucket = memory.New()
 	case "both":
@@ -90,6 +94,7 @@ func TestMovedLogOutlastsTwoLosses(t *testing.T) {
 		{"rollback and bucket", "stopped", "bucket"},
 		{"rollback and bucket", "unmounted", "bucket"},
 		{"rollback and bucket", "no start", "bucket"},
+		{"rollback and database", "no start", "bucket"},
 		{"missed rollback", "stopped", "claim"},
 		{"missed rollback", "no start", "both"},
 	} {
