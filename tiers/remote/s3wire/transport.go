@@ -91,8 +91,8 @@ func (t *Transport) RoundTrip(req *http.Request) (*http.Response, error) {
 			// MinIO closes the connection after rejecting a write, without announcing it. The next
 			// write on that connection would have an unknown outcome. The connection is not back in
 			// the pool while the response body is unread, and the status is all that callers need.
+			// Closing the body would drain it and pool the connection, so only cancel releases it.
 			_ = conn.Close()
-			_ = resp.Body.Close()
 			resp.Body, resp.ContentLength = http.NoBody, 0
 		}
 		resp.Body = newIncoming(ctx, resp, cancel, f, w, t)
