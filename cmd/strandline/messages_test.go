@@ -79,7 +79,7 @@ func TestStartupMessages(t *testing.T) {
 
 func TestHelpOfConfigurationFlags(t *testing.T) {
 	out, _ := run(t, "serve", "--help")
-	checkText(t, out, "--auto-rebuild  ", `string[="true"]`)
+	checkText(t, out, "--auto-rebuild[=true|false]  ", `string[="true"]`)
 	checkText(t, out, "--data-dir string", "(text)")
 	out, _ = run(t, "rebuild", "--help")
 	checkText(t, out, "Bucket to rebuild from", "all data stays on local disk")

@@ -3,6 +3,7 @@ package admin
 import (
 	"bytes"
 	"cmp"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -61,6 +62,9 @@ func readJSON(r *http.Request, v any, optional bool) error {
 	if err := dec.Decode(v); err != nil {
 		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok { // the decoder's message names Go types
 			err = fmt.Errorf("%s cannot be a JSON %s; see /v1/openapi.json", cmp.Or(wrong.Field, "the body"), wrong.Value)
+			if corrupt, ok := errors.AsType[base64.CorruptInputError](wrong); ok {
+				err = fmt.Errorf("%s: %w", wrong.Field, corrupt)
+			}
 		}
 		return tiers.E(tiers.InvalidRequest, "read body", "", "%w", err)
 	}

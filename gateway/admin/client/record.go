@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -117,7 +118,9 @@ func (r *Record) UnmarshalJSON(b []byte) error {
 	dec := json.NewDecoder(bytes.NewReader(b))
 	dec.DisallowUnknownFields() // otherwise a misspelled field would be stored as null
 	if err := dec.Decode(&in); err != nil {
-		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok { // the decoder's message names Go types
+		if corrupt, ok := errors.AsType[base64.CorruptInputError](err); ok {
+			err = corrupt
+		} else if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok { // the decoder's message names Go types
 			err = fmt.Errorf("unexpected JSON %s", wrong.Value)
 		} else if strings.Contains(err.Error(), "unknown field") {
 			return fmt.Errorf(`decode record: %w (a record has the form {"key": ..., "value": ...})`, err)
