@@ -27,7 +27,7 @@ func TestInvalidBase64IsNamedWithItsField(t *testing.T) {
 	r := newRig(t)
 	r.wide(1, nil)
 	got, out := r.call("POST", "/v1/topics/orders/partitions/0/search", `{"key_base64": "?"}`)
-	if got.StatusCode != 400 || !strings.Contains(out, "key_base64: illegal base64") {
+	if got.StatusCode != http.StatusBadRequest || !strings.Contains(out, "key_base64: illegal base64") {
 		t.Errorf("%d %s", got.StatusCode, out)
 	}
 }
