@@ -155,11 +155,7 @@ func TestMovedLogOutlastsAFailedStart(t *testing.T) {
 func TestFailedStartOfAnOldVolumeAddsNoLeftoverOfTheCurrentOne(t *testing.T) {
 	var fail failingStart
 	directedAfter(t, intercepting(fail.intercept), func(w *world, a, _, c *machine) {
-		moved := w.createOn("moved", nil, a)
-		backup := w.firstRound(a)
-		w.moveAndWrite(moved, a, c)
-		w.stopNodes(w.machines...)
-		w.loseAndRecover(a, "both", backup)
+		w.loseMoveOf(w.createOn("moved", nil, a))
 		mountOld := w.unmount(c)
 		w.startInTurn(0, 1, 2)
 		p := w.moveFromCrashedNode(a, c)
@@ -194,36 +190,6 @@ func TestAwaitedNodeAddsNoLeftoverOfAnother(t *testing.T) {
 	})
 }
 
-// Nothing is written between the recoveries, so no offset shows that the operator has given up the last node's records.
-func TestSecondRecoveryRevivesNoLogThatWasGivenUp(t *testing.T) {
-	for _, step := range []string{"remove", "elect"} {
-		for _, second := range []string{"bucket", "database"} {
-			t.Run(step+","+second, func(t *testing.T) {
-				cluster.playEachStorage(t, func(w *world, configs settings) {
-					w.start()
-					a, b, c := w.machines[0], w.machines[1], w.machines[2]
-					p := w.loseMove(configs, "both")
-					w.startInTurn(0, 1)
-					if step == "remove" {
-						w.must(a.admin().RemoveNode(w.ctx, c.id))
-					} else {
-						w.must(a.electIn("t"))
-					}
-					w.sleep(time.Minute)
-					backup := w.round()
-					w.crashNodes(a, b)
-					w.loseAndRecover(a, second, backup)
-					w.startInTurn(2, 0, 1)
-					w.equal(p.row().Replicas, []tiers.NodeID{1})
-					w.produce(p, "next")
-					w.wantValues(p, "old", "next")
-					w.wantSetAside(c, "new")
-				})
-			})
-		}
-	}
-}
-
 // The old replica has become a later leader while the volume was unmounted, and wins the second election too.
 func TestAddedLogKeepsACopyOfWhatItTruncates(t *testing.T) {
 	directed(t, func(w *world, a, _, c *machine) {
@@ -235,4 +201,46 @@ func TestAddedLogKeepsACopyOfWhatItTruncates(t *testing.T) {
 		w.wantValues(p, "old", "next")
 		w.wantSetAside(c, "new")
 	})
+}
+
+// The first recovery has kept a rolled-back database, which the bucket's claim does not date.
+func TestMovedLogOutlastsThreeLosses(t *testing.T) {
+	for _, absence := range []string{"unmounted", "no start"} {
+		t.Run(absence, func(t *testing.T) {
+			directed(t, func(w *world, a, _, c *machine) {
+				p := w.loseMove(settings{}, "rollback and bucket")
+				w.loseAndRecover(a, "bucket", w.runWithoutLastDisk("unmounted"))
+				w.loseAndRecover(a, "bucket", w.runWithoutLastDisk(absence))
+				w.startInTurn(0, 1, 2)
+				w.wantRecovered(p, c, "old", "new")
+			})
+		})
+	}
+}
+
+// The disk fails at its first start after a recovery, and is replaced.
+func TestFailedStartOfAReplacedDiskAddsNoLaterLeftover(t *testing.T) {
+	var fail failingStart
+	directedAfter(t, intercepting(fail.intercept), func(w *world, a, b, c *machine) {
+		w.loseMoveOf(w.createOn("moved", nil, a))
+		fail.of(c)
+		w.wipeNodes(c)
+		w.startInTurn(0, 1, 2)
+		p := w.moveFromCrashedNode(a, c)
+		w.sleep(time.Minute)
+		backup := w.firstRound(a)
+		w.stopNodes(a, b)
+		w.loseAndRecover(a, "bucket", backup)
+		w.startInTurn(2, 0, 1)
+		w.equal(p.row().Replicas, []tiers.NodeID{1})
+	})
+}
+
+// loseMoveOf is loseMove with the loss of both stores, for a partition that exists.
+func (w *world) loseMoveOf(p *partition) {
+	a, c := w.machines[0], w.machines[2]
+	backup := w.firstRound(a)
+	w.moveAndWrite(p, a, c)
+	w.stopNodes(w.machines...)
+	w.loseAndRecover(a, "both", backup)
 }

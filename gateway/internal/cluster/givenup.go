@@ -17,26 +17,52 @@ import (
 // givenUpKind is the kind of the document of a givenUp. docs/internals/format/control-plane.md has the format.
 const givenUpKind = "given-up-moves"
 
-// givenUp has the last time at which an awaited node was removed, or a partition was elected without such a node.
+// givenUp has the last time at which an awaited node was removed, or a partition was elected without it.
 type givenUp map[string]time.Time
+
+// everyKey takes the place of the keys of a document that was unreadable.
+const everyKey = "*"
 
 func nodeKey(id tiers.NodeID) string { return fmt.Sprint("node-", id) }
 
-func partitionKey(id tiers.PartitionID) string { return fmt.Sprint(id.Topic.Hex(), "-", id.Index) }
-
-// covers reports whether a log that a node has created at a time was given up.
-func (g givenUp) covers(node tiers.NodeID, id tiers.PartitionID, created time.Time) bool {
-	return created.Before(g[nodeKey(node)]) || created.Before(g[partitionKey(id)])
+func partitionKey(id tiers.PartitionID, node tiers.NodeID) string {
+	return fmt.Sprint(id.Topic.Hex(), "-", id.Index, "-", nodeKey(node))
 }
 
-func (m *Member) readGivenUp(ctx context.Context) (g givenUp, _ error) {
+// decodeGivenUp assumes that an unreadable document has given up every log so far, since that only sets them aside.
+func decodeGivenUp(body []byte, now time.Time) givenUp {
+	g := givenUp{}
+	if len(body) > 0 && (json.Unmarshal(body, &g) != nil || g == nil) {
+		return givenUp{everyKey: now}
+	}
+	return g
+}
+
+// covers reports whether a log that a node has created at a time was given up. A decision takes effect with the
+// partition's next leader, so those after leaderless, which may be zero, do not count yet.
+func (g givenUp) covers(node tiers.NodeID, id tiers.PartitionID, created, leaderless time.Time) bool {
+	inEffect := func(at time.Time) bool { return created.Before(at) && (leaderless.IsZero() || at.Before(leaderless)) }
+	return created.Before(g[everyKey]) || inEffect(g[nodeKey(node)]) || inEffect(g[partitionKey(id, node)])
+}
+
+// leaderlessSince returns a time after which p has had no leader, or zero if there is none or it is unknown.
+func (s *State) leaderlessSince(p control.Partition) time.Time {
+	switch {
+	case !p.Placement.Rebuilt:
+		return time.Time{}
+	case len(s.Claim.Follows) > 0:
+		return s.Claim.Since
+	}
+	return s.AwaitedSince
+}
+
+func (m *Member) readGivenUp(ctx context.Context) (givenUp, error) {
 	documents, ok := m.o.Store.(control.DocumentStore)
 	if !ok {
 		return nil, nil
 	}
 	d, err := documents.Document(ctx, givenUpKind, "")
-	_ = json.Unmarshal(d.Body, &g) // an unreadable one gives nothing up
-	return g, err
+	return decodeGivenUp(d.Body, m.State().record.Now), err
 }
 
 // giveUp must precede the removal or the elections that its keys name.
@@ -47,10 +73,7 @@ func (m *Member) giveUp(ctx context.Context, keys ...string) error {
 	}
 	now, writer := m.State().record.Now, control.DocumentWriter{Store: documents, Session: m.session}
 	err := writer.Update(ctx, givenUpKind, "", func(stored []byte) ([]byte, error) {
-		var g givenUp
-		if json.Unmarshal(stored, &g) != nil || g == nil {
-			g = givenUp{}
-		}
+		g := decodeGivenUp(stored, now)
 		for _, key := range keys {
 			g[key] = now
 		}
@@ -74,7 +97,10 @@ func (m *Member) giveUpHolders(
 	var keys []string
 	for id, p := range rows {
 		if _, err := rules[id](s, p); err == nil && p.Placement.Rebuilt {
-			keys, errs[id] = append(keys, partitionKey(id)), nil
+			errs[id] = nil
+			for _, node := range s.PossibleHolders() {
+				keys = append(keys, partitionKey(id, node))
+			}
 		}
 	}
 	err := m.giveUp(ctx, keys...)

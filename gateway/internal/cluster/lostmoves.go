@@ -18,10 +18,8 @@ type LostMoves struct {
 	Assignments // with which a recovery has filled the database
 	// Missed has older assignments for single nodes, whose disks the database has not seen since those.
 	Missed map[tiers.NodeID]Missed `json:"missed,omitempty"`
-	// Earlier is Assignments of the database that the recovery has continued. They apply to a directory that has not run
-	// since EarlierUntil, as when its node has started without it.
-	Earlier      Assignments `json:"earlier,omitzero"`
-	EarlierUntil time.Time   `json:"earlier_until,omitzero"`
+	// Earlier has the Assignments of the databases that recoveries have continued, the oldest first.
+	Earlier []Superseded `json:"continued,omitempty"`
 	// Returned is when a node last replaced its directory with one that had missed a recovery. The other nodes may have
 	// run without their volumes too, so their earlier starts no longer count.
 	Returned time.Time `json:"returned,omitzero"`
@@ -147,7 +145,7 @@ func (m *Member) addMovedLogs(
 			}
 			id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
 			at, err := disk.CreatedAt(id, p.Gen)
-			moved[id] = at.After(known.After) && !givenUp.covers(m.o.Node, id, at)
+			moved[id] = at.After(known.After) && !givenUp.covers(m.o.Node, id, at, m.State().leaderlessSince(p))
 			if moved[id] && !p.Seal.Sealed() { // first, because a repeated start finds the node among the replicas
 				err = disk.MarkAdded(id, p.Gen)
 			}

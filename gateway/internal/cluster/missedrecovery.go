@@ -5,6 +5,7 @@ package cluster
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
@@ -30,17 +31,27 @@ func (a Assignments) precede(disk Disk) bool {
 // Missed has the last assignments that the database knows of one node.
 type Missed struct {
 	Assignments
-	// Disk is the directory that a start has found to be newer, until the node has joined with it. It may be empty.
+	// Disk is the directory that a start has found to be newer, or empty. The entry then applies to no other one.
 	Disk string `json:"disk,omitempty"`
+}
+
+// Superseded has assignments that still apply to a directory which has not run since Until, as when its node has
+// started without it.
+type Superseded struct {
+	Assignments
+	Until time.Time `json:"until"`
 }
 
 // Continued returns the LostMoves of a recovery that continues this database, without the nodes to await.
 func (s *State) Continued() LostMoves {
-	l := LostMoves{Assignments: s.LostMoves.Assignments, Missed: s.unseen()}
-	if s.Claim.Ran > 0 { // otherwise no node of this release has run on it
-		l.After, l.Rev = time.UnixMilli(s.Claim.Ran).UTC(), 0
-		l.Earlier, l.EarlierUntil = s.LostMoves.Assignments, s.Claim.Since
+	l := LostMoves{Assignments: s.LostMoves.Assignments, Missed: s.unseen(), Earlier: s.LostMoves.Earlier}
+	if s.Claim.Ran == 0 { // no node of this release has run on it
+		return l
 	}
+	if l.Assignments != (Assignments{}) {
+		l.Earlier = append(slices.Clip(l.Earlier), Superseded{l.Assignments, s.Claim.Since})
+	}
+	l.Assignments = Assignments{After: time.UnixMilli(s.Claim.Ran).UTC()}
 	return l
 }
 
@@ -64,13 +75,18 @@ func (s *State) unseen() map[tiers.NodeID]Missed {
 	return unseen
 }
 
-// MissedBy returns the assignments of this recovery, or else of an earlier one, after which a node's directory has run.
-// claim is the bucket's, which lists the earlier ones even if their databases are lost.
+// MissedBy returns the assignments after which a node's directory has run: its own, this recovery's, or else an earlier
+// one's. claim is the bucket's, which lists the earlier recoveries even if their databases are lost.
 func (l *LostMoves) MissedBy(id tiers.NodeID, disk Disk, claim *compare.Claim) (Assignments, bool) {
-	candidates := []Assignments{l.Missed[id].Assignments, l.Assignments}
+	candidates := []Assignments{l.Assignments}
+	if own := l.Missed[id]; own.Disk == "" || own.Disk == disk.ID {
+		candidates = []Assignments{own.Assignments, l.Assignments}
+	}
 	if l.Assignments != (Assignments{}) && disk.Claim != nil { // only a recovery adds logs
-		if time.UnixMilli(disk.Claim.Reached.Ran).Before(l.EarlierUntil) {
-			candidates = append(candidates, l.Earlier)
+		for _, earlier := range l.Earlier {
+			if time.UnixMilli(disk.Claim.Reached.Ran).Before(earlier.Until) {
+				candidates = append(candidates, earlier.Assignments)
+			}
 		}
 		for _, h := range claim.RebuildsSince(disk.Claim) {
 			if h.Copied != 0 {
