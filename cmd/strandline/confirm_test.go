@@ -232,7 +232,7 @@ func TestDryRunsOfRecoveriesNameWhatIsAtStake(t *testing.T) {
 		if r.URL.Path == "/v1/topics/new/unclean-elections" {
 			_ = json.NewEncoder(w).Encode(client.UncleanElections{Partitions: []client.UncleanElection{{
 				Partition: 1, Leader: 1, LogEnd: 11, Discarded: []client.DiscardedOffsets{{Node: 2, Count: 40}},
-				Unknown: []int32{3}, Older: []int32{2},
+				Unknown: []int32{3}, Older: []int32{2}, BucketEnd: 20,
 			}}})
 			return
 		}
@@ -258,7 +258,8 @@ func TestDryRunsOfRecoveriesNameWhatIsAtStake(t *testing.T) {
 	s.expect(0, "topic elect t --dry-run", "t/0: its first replica would lead")
 	s.expect(0, "topic elect t --unclean --dry-run", "changed t/1: it has no leader", "only these nodes have: 3")
 	for _, command := range []string{"topic elect new --unclean", "topic reopen new --accept-loss"} {
-		s.expect(0, command+" --dry-run", "new/1: node 1 would lead, with a log that ends at offset 11 node 2",
+		s.expect(0, command+" --dry-run", "new/1: node 1 would lead, with a log that ends at offset 11",
+			"continue with the bucket's log, which ends at offset 20",
 			"node 2 would discard its last 40 offsets", "exist only on node 3", "no leader epochs: 2")
 	}
 	s.expect(1, "topic elect t/2 --dry-run", "does not exist")

@@ -125,10 +125,14 @@ func describeUnclean(e client.UncleanElection) []string {
 	if e.LogEnd < 0 {
 		lines[0] = fmt.Sprintf("node %d would lead, but cannot open its log", e.Leader)
 	}
+	if e.BucketEnd > 0 {
+		lines = append(lines, fmt.Sprintf("it would continue with the bucket's log, which ends at offset %d, and "+
+			"discard any records of its own that differ", e.BucketEnd))
+	}
 	for _, d := range e.Discarded {
 		lines = append(lines, fmt.Sprintf("node %d would discard its last %s", d.Node, human.Count(d.Count, "offset")))
 	}
-	if len(e.Discarded) == 0 {
+	if len(e.Discarded) == 0 && e.BucketEnd == 0 {
 		lines = append(lines, "no online replica would discard a record")
 	}
 	if len(e.Unknown) > 0 {

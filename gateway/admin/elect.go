@@ -104,6 +104,7 @@ func (s *Server) previewUnclean(w http.ResponseWriter, r *http.Request) error {
 		e := client.UncleanElection{
 			Partition: id.Index, Leader: int32(f.Leader), LogEnd: int64(f.End), Discarded: []client.DiscardedOffsets{},
 			Unknown: nodeNumbers(f.Unknown), Older: nodeNumbers(f.Older), Error: message(f.Err),
+			BucketEnd: int64(f.BucketEnd),
 		}
 		if f.Err != nil {
 			e.Leader, e.LogEnd = -1, -1

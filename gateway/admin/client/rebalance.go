@@ -77,8 +77,11 @@ type UncleanElections struct {
 type UncleanElection struct {
 	Partition int32 `json:"partition"`
 	Leader    int32 `json:"leader"` // -1 with an error
-	// LogEnd is the end of the leader's log, or -1 if it is unknown. The bucket can add later records.
-	LogEnd    int64              `json:"log_end"`
+	// LogEnd is the end of the leader's log, or -1 if it is unknown.
+	LogEnd int64 `json:"log_end"`
+	// BucketEnd is set if a classic partition would continue with the bucket's longer log, which ends there. The leader
+	// then discards those of its records that differ.
+	BucketEnd int64              `json:"bucket_end,omitempty"`
 	Discarded []DiscardedOffsets `json:"discarded"`
 	// Unknown lists the replicas that are offline or cannot be opened. The records that only they have are
 	// lost, and cannot be counted.

@@ -14,6 +14,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/pause"
+	"github.com/strandline-io/strandline/tiers/plan"
 )
 
 // AnswerWait is how long an operator's request waits for the answers of the replicas.
@@ -190,6 +191,8 @@ type Forecast struct {
 	Err    error // why it would fail; the other fields are then zero
 	Leader tiers.NodeID
 	End    tiers.Offset // of the leader's log, or NoOffset if it cannot be opened
+	// BucketEnd is where the bucket's log ends, if the leader would continue with that instead of its own, or else 0.
+	BucketEnd tiers.Offset
 	// Discarded counts, for each of the other replicas that has some, the offsets that it would truncate.
 	Discarded map[tiers.NodeID]int64
 	// Unknown lists the replicas that may have more records, because they are offline or cannot be opened.
@@ -202,9 +205,26 @@ type Forecast struct {
 func (m *Member) ForecastUnclean(ctx context.Context, ids ...tiers.PartitionID) map[tiers.PartitionID]Forecast {
 	rows, out := m.rowsOf(ids), map[tiers.PartitionID]Forecast{}
 	for id, b := range m.poll(ctx, rows, AnswerWait) {
-		out[id] = b.forecast(m.State(), rows[id])
+		f := b.forecast(m.State(), rows[id])
+		if f.Err == nil && f.End != tiers.NoOffset && !rows[id].Seal.Sealed() {
+			f.BucketEnd, f.Err = m.bucketEnd(ctx, id, rows[id], b.ends[f.Leader])
+		}
+		out[id] = f
 	}
 	return out
+}
+
+// bucketEnd returns Forecast.BucketEnd for a classic log, as far as the rows show it.
+func (m *Member) bucketEnd(
+	ctx context.Context, id tiers.PartitionID, p control.Partition, leader LogEnd,
+) (tiers.Offset, error) {
+	segments, err := m.o.Store.Segments(ctx, id, p.Gen)
+	standing, tail := plan.Uploads{Rows: slices.Values(segments), LogStart: p.LogStart}.Compare(
+		plan.LocalLog{Start: p.LogStart, End: leader.Offset, Lineage: leader.Lineage, Epoch: leader.Epoch})
+	if err != nil || standing == plan.Current {
+		return 0, err
+	}
+	return tail.End, nil
 }
 
 func (b ballot) forecast(s *State, p control.Partition) Forecast {
