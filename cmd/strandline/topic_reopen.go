@@ -24,7 +24,7 @@ partition. The exit status is 1 if a partition stays offline.
 
 If acknowledged records are missing from the end of the log, the partition stays offline.
 --accept-loss resumes after them, and their offsets are never reused. For a partition without
-a leader, it holds the election of "strandline topic elect --unclean" instead. If the
+a leader, it only holds the election of "strandline topic elect --unclean". If the
 leader's node is only offline, it does so only for a partition that you name.
 
 --accept-loss also discards the unreadable ranges that "strandline segments" lists,
@@ -73,7 +73,7 @@ func previewReopen(c *cobra.Command, api *client.Client, topic string, partition
 		if p.Unreadable != "" {
 			human.Fprintf(c.ErrOrStderr(), "offsets %s of %s/%d %s\n", p.Unreadable, topic, p.Index, fate)
 		}
-		if behind := outOfSync(t, p.Index); acceptLoss && len(behind) > 0 {
+		if behind := outOfSync(t, p.Index); acceptLoss && len(behind) > 0 && t.Assignments[p.Index].Leader >= 0 {
 			human.Fprintf(c.ErrOrStderr(), "replicas of %s/%d that are not in sync: %s; start any that is stopped first, "+
 				"because it may have the records, and would delete them when it returns; one that runs with its log "+
 				"offline would only set them aside, so repair that first too\n", topic, p.Index, nodeList(behind))

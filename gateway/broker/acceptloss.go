@@ -1,7 +1,8 @@
 package broker
 
-// A request to accept a loss asks the running replicas before it elects a leader or opens a log without a
-// lost segment, so that one with more records leads instead. It then continues on whichever replica leads.
+// A request to accept a loss asks the running replicas before it opens a log without a lost segment, so that one
+// with more records leads instead. It then continues on whichever replica leads. For a partition without a leader,
+// it only holds the election, because nobody has been shown what the new leader lacks.
 
 import (
 	"cmp"
@@ -25,7 +26,10 @@ func (b *Broker) acceptLoss(ctx context.Context, tp tiers.TopicPartition) (struc
 	var moved bool
 	switch id := s.identity; {
 	case b.leaderless(tp):
-		moved, err = true, b.o.Cluster.ElectUnclean(ctx, id.ID)[id.ID]
+		if err = b.o.Cluster.ElectUnclean(ctx, id.ID)[id.ID]; err == nil {
+			err = b.AwaitLeader(ctx, tp, id.Epoch)
+		}
+		return struct{}{}, err
 	case !id.Leads(): // a forwarded request can arrive before the news of an election
 		err = tiers.E(tiers.NotLeader, opAcceptLoss, tp.String(), "this node does not lead the partition yet")
 	default:

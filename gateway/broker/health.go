@@ -228,12 +228,21 @@ type Damage struct {
 	partition.Damage
 }
 
-// Damage lists the known unreadable ranges of all open partitions.
+// Damage lists the known unreadable ranges of all open partitions that have a leader.
 func (b *Broker) Damage() (out []Damage) {
 	for _, o := range b.host.owners() {
-		for _, d := range o.Damage() {
+		for _, d := range reportedDamage(o) {
 			out = append(out, Damage{o.Identity().Name, d})
 		}
 	}
 	return out
+}
+
+// reportedDamage is empty while a replica awaits an election. Only a leader can repair a range, and after a recovery
+// the replicas' disks often have it, so the advice would begin with the wrong cause and end with a needless loss.
+func reportedDamage(o *partition.Owner) []partition.Damage {
+	if o.Identity().Leader == noLeader {
+		return nil
+	}
+	return o.Damage()
 }

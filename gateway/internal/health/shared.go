@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -96,7 +97,14 @@ func (s Shared) judgeReplicas(l *list, state *cluster.State) {
 	if sum.UnderReplicated == 0 && sum.Reassigning > 0 {
 		remedy = recheck("wait for the new replicas of " + human.Count(sum.Reassigning, "reassignment") + " to catch up")
 	}
-	l.addEach(UnderReplicated, []string{strings.Join(behind, "; ")}, remedy)
+	steps := []client.Step{remedy}
+	if unknown := unstartedNodes(state, sum); len(unknown) > 0 { // the table of nodes lacks them
+		behind = append(behind, nodeList(unknown)+human.Plural(len(unknown), " has", " have")+
+			" not started since the recovery")
+		steps = append(steps, recheck("if such a node is gone for good, start one with its ID and an empty directory; "+
+			"you can then retire it with `strandline cluster remove N --reassign`"))
+	}
+	l.addEach(UnderReplicated, []string{strings.Join(behind, "; ")}, steps...)
 	rejecting, short := s.Member.BelowMinInSync(s.Topics)
 	if rejecting > 0 {
 		l.add(TooFewInSync, "acks=all writes fail in "+human.Count(rejecting, "partition")+
@@ -108,6 +116,16 @@ func (s Shared) judgeReplicas(l *list, state *cluster.State) {
 		l.add(TooFewReplicas, subject+" fewer replicas than min.insync.replicas",
 			runOn("lower that setting, or add replicas", "cluster rebalance", short[0]))
 	}
+}
+
+// unstartedNodes returns the nodes that have replicas, but no entry in the cluster record.
+func unstartedNodes(state *cluster.State, sum cluster.Summary) []tiers.NodeID {
+	known := func(id tiers.NodeID) bool { return state.Node(id) != nil }
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(sum.Replicas)), known)
+}
+
+func nodeList(ids []tiers.NodeID) string {
+	return human.Plural(len(ids), "node ", "nodes ") + strings.ReplaceAll(strings.Trim(fmt.Sprint(ids), "[]"), " ", ", ")
 }
 
 func (s Shared) firstLeaderless(state *cluster.State) (control.Topic, control.Partition) {
@@ -145,9 +163,7 @@ func (s Shared) leaderSteps(state *cluster.State, t control.Topic, p control.Par
 	case len(awaited) == 0:
 		return []client.Step{recheck("wait until its replicas have compared their logs")}
 	default:
-		nodes := human.Plural(len(awaited), "node ", "nodes ") +
-			strings.ReplaceAll(strings.Trim(fmt.Sprint(awaited), "[]"), " ", ", ")
-		steps := []client.Step{recheck("after a recovery or a rollback, its election awaits " + nodes +
+		steps := []client.Step{recheck("after a recovery or a rollback, its election awaits " + nodeList(awaited) +
 			"; start " + human.Plural(len(awaited), "it", "each") +
 			" with its data directory, or, last, with an empty one if that is lost")}
 		if last := awaited[len(awaited)-1]; state.Summarize(s.Topics).Replicas[last] == 0 {
