@@ -123,10 +123,10 @@ func TestUncleanElectionPrefersTheNewestRecordsToTheLongestLog(t *testing.T) {
 				w.equal(p.row().Leader, c.id)
 				w.must(a.electByAPI())
 				if written == nil {
-					w.equal(preview, "[{0 2 50 [] [3] [] }]")
+					w.equal(preview, "[{0 2 50 0 [] [3] [] }]")
 					w.wantValues(p, numbered("v", 50)...)
 				} else {
-					w.equal(preview, "[{0 1 11 [{2 40}] [3] [] }]")
+					w.equal(preview, "[{0 1 11 0 [{2 40}] [3] [] }]")
 					w.wantValues(p, append(numbered("v", 10), written...)...)
 				}
 			})
@@ -262,7 +262,7 @@ func TestAcceptingALossFailsWhileTheReplicaWithTheRecordsIsUnfit(t *testing.T) {
 	})
 }
 
-func TestAcceptingALossContinuesOnTheElectedReplica(t *testing.T) {
+func TestDamageOfAnElectedReplicaNeedsASecondRequest(t *testing.T) {
 	directed(t, func(w *world, a, b, _ *machine) {
 		evicting := settings{"min.insync.replicas": "1", "local.retention.bytes": "0", "strandline.merge": "never"}
 		p := w.createOn("t", evicting, b, a)
@@ -293,6 +293,8 @@ func TestAcceptingALossContinuesOnTheElectedReplica(t *testing.T) {
 			preview, err := w.machines[2].admin().PreviewUncleanElections(w.ctx, "t")
 			return err == nil && len(preview.Partitions) == 1 && preview.Partitions[0].Error == ""
 		})
+		w.must(w.machines[2].admin().Reopen(w.ctx, "t", 0, true))
+		w.equal(len(w.awaitLeader(p).Damage()), 1)
 		w.must(w.machines[2].admin().Reopen(w.ctx, "t", 0, true))
 		w.equal(len(w.awaitLeader(p).Damage()), 0)
 		w.wantRecords(p, atOffsets(1, "kept"))

@@ -204,6 +204,12 @@ func TestDamagedInterruptedUploadIsAReportedLoss(t *testing.T) {
 	})
 }
 
+// electAndAcceptLoss sends two requests, because the first only holds the election, and names the loss.
+func (m *machine) electAndAcceptLoss() {
+	m.w.rejected(m.admin().Reopen(m.w.ctx, "t", 0, true), "acknowledged records are lost")
+	m.w.must(m.admin().Reopen(m.w.ctx, "t", 0, true))
+}
+
 func TestAcceptedLossKeepsTheIntactBatchesOfAnUpload(t *testing.T) {
 	values := []string{"first value", "second value", "third value"}
 	for i, lost := range values {
@@ -215,7 +221,7 @@ func TestAcceptedLossKeepsTheIntactBatchesOfAnUpload(t *testing.T) {
 				w.corruptObject(remote.TopicsPrefix, lost)
 				w.wipeNodes(a, b)
 				w.startInTurn(0, 1, 2)
-				w.must(a.admin().Reopen(w.ctx, "t", 0, true))
+				a.electAndAcceptLoss()
 				w.produce(p, "next")
 				w.awaitInSync(p, a, b)
 				w.uploadAll(p, 5)
@@ -275,7 +281,7 @@ func TestSalvagedUploadServesNoAbortedRecord(t *testing.T) {
 				w.must(w.bucket.FlipBit(key, checked(batch.Parse(content))(w).Size()+batch.HeaderSize))
 				w.wipeNodes(a)
 				w.startInTurn(0, 1, 2)
-				w.must(a.admin().Reopen(w.ctx, "t", 0, true))
+				a.electAndAcceptLoss()
 				if markerIsLast {
 					transact(true)
 				}
