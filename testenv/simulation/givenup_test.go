@@ -4,10 +4,12 @@ package simulation
 // alone, and only once their partitions have gone on (N14).
 
 import (
+	"context"
 	"testing"
 	"time"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
 // Nothing is written between the recoveries, so no offset shows that the operator has given up the last node's records.
@@ -38,6 +40,32 @@ func TestSecondRecoveryRevivesNoLogThatWasGivenUp(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestDatabaseThatIsLostRightAfterAnElectionRevivesNoLog(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p := w.loseMove(settings{}, "both")
+		w.startInTurn(0, 1)
+		slow, release := context.WithTimeout(w.ctx, time.Second)
+		defer release()
+		w.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "cluster/snapshot/", Sticky: true, Hold: slow.Done()})
+		w.must(a.electIn("t"))
+		w.crashNodes(a, b)
+		w.loseAndRecover(a, "database", nil)
+		w.startInTurn(2, 0, 1)
+		w.equal(p.row().Replicas, []tiers.NodeID{1})
+	})
+}
+
+func TestOutageOfTheBucketBlocksNoRemovalOfAnAwaitedNode(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		w.loseMove(settings{}, "both")
+		w.startInTurn(0, 1)
+		cut(bucket)(w, a)
+		cut(bucket)(w, b)
+		w.must(a.admin().RemoveNode(w.ctx, c.id))
+		a.awaitLogged("the next snapshot will")
+	})
 }
 
 // The election goes without the second node. The others have answered without their volumes.

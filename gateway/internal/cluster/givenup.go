@@ -79,10 +79,15 @@ func (m *Member) giveUp(ctx context.Context, keys ...string) error {
 		}
 		return json.Marshal(g)
 	})
-	if err == nil {
-		_, err = m.update(ctx, func(s *State) error { s.SnapshotsWanted++; return nil })
+	if err != nil {
+		return err
 	}
-	return err
+	ctx, cancel := context.WithTimeout(ctx, atMostHalf(ctx, AnswerWait))
+	defer cancel()
+	if err := m.Snapshot(ctx); err != nil { // an outage of the bucket must not keep a partition without a leader
+		m.o.Log.Warn("failed to record in the bucket which logs were given up; the next snapshot will", "err", err)
+	}
+	return nil
 }
 
 // giveUpHolders calls giveUp for the elections that can be held although there are PossibleHolders. It returns their

@@ -139,10 +139,7 @@ func (m *Member) poll(
 // ElectUnclean holds the unclean elections that an operator has requested, and returns the errors of the
 // partitions that it left as they were. An election fails unless every running replica answers.
 func (m *Member) ElectUnclean(ctx context.Context, ids ...tiers.PartitionID) map[tiers.PartitionID]error {
-	wait := AnswerWait
-	if deadline, ok := ctx.Deadline(); ok { // one missing answer must leave time for the other partitions
-		wait = min(wait, time.Until(deadline)/2)
-	}
+	wait := atMostHalf(ctx, AnswerWait) // one missing answer must leave time for the other partitions
 	rows := m.rowsOf(ids)
 	ballots, rules := m.poll(ctx, rows, wait), map[tiers.PartitionID]Rule{}
 	for _, id := range ids {
@@ -156,6 +153,14 @@ func (m *Member) ElectUnclean(ctx context.Context, ids ...tiers.PartitionID) map
 	refuse(m.prepareRebuilt(ctx, rows, ballots))
 	refuse(m.giveUpHolders(ctx, rows, rules))
 	return m.Apply(ctx, opElect, rules)
+}
+
+// atMostHalf limits a wait to half of the time that ctx has left.
+func atMostHalf(ctx context.Context, wait time.Duration) time.Duration {
+	if deadline, ok := ctx.Deadline(); ok {
+		return min(wait, time.Until(deadline)/2)
+	}
+	return wait
 }
 
 // prepareRebuilt calls the ContinueFunc for the elections that can be held, and returns the errors of the rebuilt
@@ -207,7 +212,9 @@ func (m *Member) ForecastUnclean(ctx context.Context, ids ...tiers.PartitionID) 
 	for id, b := range m.poll(ctx, rows, AnswerWait) {
 		f := b.forecast(m.State(), rows[id])
 		if f.Err == nil && f.End != tiers.NoOffset && !rows[id].Seal.Sealed() {
-			f.BucketEnd, f.Err = m.bucketEnd(ctx, id, rows[id], b.ends[f.Leader])
+			if f.BucketEnd, f.Err = m.bucketEnd(ctx, id, rows[id], b.ends[f.Leader]); f.Err != nil {
+				f = Forecast{Err: f.Err}
+			}
 		}
 		out[id] = f
 	}
