@@ -36,7 +36,8 @@ const (
 func (s *Server) nodeFacts(h broker.Health) health.Node {
 	b := s.o.Broker
 	n := health.Node{
-		Broker: h, Damage: b.Damage(), Lost: b.KnownLost(), Issuer: s.o.Tokens.Warnings(), Other: s.o.Warnings(),
+		Broker: h, Damage: b.RepairableDamage(), Lost: b.KnownLost(),
+		Issuer: s.o.Tokens.Warnings(), Other: s.o.Warnings(),
 	}
 	if b.Cluster() != nil {
 		n.ID = new(int32(b.Node().ID))

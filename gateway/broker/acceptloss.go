@@ -24,6 +24,7 @@ func (b *Broker) acceptLoss(ctx context.Context, tp tiers.TopicPartition) (struc
 		return struct{}{}, err
 	}
 	var moved bool
+	seen := s.logEnd().State == cluster.LogOpen // only then has the status shown its unreadable ranges
 	switch id := s.identity; {
 	case b.leaderless(tp):
 		if err = b.o.Cluster.ElectUnclean(ctx, id.ID)[id.ID]; err == nil {
@@ -35,16 +36,26 @@ func (b *Broker) acceptLoss(ctx context.Context, tp tiers.TopicPartition) (struc
 	default:
 		moved, err = b.openDespiteLoss(ctx, s)
 	}
+	skips := seen || !b.hasStoppedReplica(s.identity) // which would delete its copy of a range that nobody has seen
 	switch {
 	case err != nil:
-	case moved:
+	case moved && skips:
 		err = b.acceptOnNextLeader(ctx, tp, s.identity.Epoch)
+	case moved:
+		err = b.AwaitLeader(ctx, tp, s.identity.Epoch)
 	default:
-		err = b.skipUnreadable(ctx, tp, s.identity.Epoch)
+		if skips {
+			err = b.skipUnreadable(ctx, tp, s.identity.Epoch)
+		}
 		announced := b.announceLosses(ctx, tp) // a pass that fails may have given up other ranges
 		err = cmp.Or(err, announced)
 	}
 	return struct{}{}, err
+}
+
+func (b *Broker) hasStoppedReplica(id partition.Identity) bool {
+	stopped := func(node tiers.NodeID) bool { return !b.o.Cluster.State().Runs(node) }
+	return b.o.Cluster != nil && slices.ContainsFunc(id.Replicas, stopped)
 }
 
 // openDespiteLoss opens a partition that this node leads, or reports that another replica has taken over.

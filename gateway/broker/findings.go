@@ -30,7 +30,7 @@ func (f *replicaFindings) refresh(now time.Time, owners func() []*partition.Owne
 	all := owners()
 	*f = replicaFindings{validUntil: now.Add(min(time.Duration(len(all))*findingsAgePerReplica, maxFindingsAge))}
 	for _, o := range all {
-		f.unreadable += len(reportedDamage(o))
+		f.unreadable += len(repairable(o))
 		f.uploadsFail = f.uploadsFail || o.View().Copying != nil
 	}
 }

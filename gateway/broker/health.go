@@ -228,19 +228,24 @@ type Damage struct {
 	partition.Damage
 }
 
-// Damage lists the known unreadable ranges of all open partitions that have a leader.
-func (b *Broker) Damage() (out []Damage) {
+// Damage lists the known unreadable ranges of all open partitions.
+func (b *Broker) Damage() []Damage { return b.damage((*partition.Owner).Damage) }
+
+// RepairableDamage is Damage without the partitions that await an election.
+func (b *Broker) RepairableDamage() []Damage { return b.damage(repairable) }
+
+func (b *Broker) damage(of func(*partition.Owner) []partition.Damage) (out []Damage) {
 	for _, o := range b.host.owners() {
-		for _, d := range reportedDamage(o) {
+		for _, d := range of(o) {
 			out = append(out, Damage{o.Identity().Name, d})
 		}
 	}
 	return out
 }
 
-// reportedDamage is empty while a replica awaits an election. Only a leader can repair a range, and after a recovery
+// repairable is empty while a replica awaits an election. Only a leader can repair a range, and after a recovery
 // the replicas' disks often have it, so the advice would begin with the wrong cause and end with a needless loss.
-func reportedDamage(o *partition.Owner) []partition.Damage {
+func repairable(o *partition.Owner) []partition.Damage {
 	if o.Identity().Leader == noLeader {
 		return nil
 	}

@@ -3,7 +3,9 @@ package simulation
 // An unclean election gives up no more than its dry run and the status have named (N14).
 
 import (
+	"errors"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -55,6 +57,7 @@ func TestAcceptingALossWithoutALeaderOnlyElects(t *testing.T) {
 		w.own.setLost(false)
 		w.startInTurn(0, 1)
 		w.require(a.shows("partition-leaderless") && !a.shows("records-unreadable"), "the status hides the cause")
+		w.require(len(a.broker().Damage()) > 0, "the metric hides the ranges")
 
 		w.must(a.admin().Reopen(w.ctx, "t", 0, true))
 		w.sleep(time.Minute)
@@ -63,5 +66,30 @@ func TestAcceptingALossWithoutALeaderOnlyElects(t *testing.T) {
 		w.startInTurn(2)
 		checked(w.awaitLeader(p).Verify(w.ctx, 0, true))(w)
 		w.wantValues(p, "old", "shared", "last")
+	})
+}
+
+// The leader is offline for another fault, and finds its corrupt record only while it opens.
+func TestAcceptingALossSparesAnUnseenRangeOfAStoppedReplica(t *testing.T) {
+	var hook atomic.Pointer[func() error]
+	directedAfter(t, intercepting(hookOpens(1, &hook)), func(w *world, a, b, _ *machine) {
+		p := w.createOn("t", settings{"min.insync.replicas": "1"}, a, b)
+		w.produce(p, "old")
+		w.produce(p, "corrupt")
+		w.produce(p, "last")
+		w.awaitCopies("last", a, b)
+		w.stopNodes(b)
+		w.awaitInSync(p, a)
+		w.crashNodes(a)
+		a.corruptValue("corrupt")
+		hook.Store(new(func() error { return errors.New("another fault") }))
+		w.startInTurn(0)
+		w.require(a.shows("partition-offline") && !a.shows("records-unreadable"), "the range is already known")
+		hook.Store(nil)
+		w.must(a.admin().Reopen(w.ctx, "t", 0, true))
+		w.await("the report of the range", func() bool { return a.shows("records-unreadable") })
+		w.startInTurn(1)
+		checked(w.awaitLeader(p).Verify(w.ctx, 0, true))(w)
+		w.wantValues(p, "old", "corrupt", "last")
 	})
 }
