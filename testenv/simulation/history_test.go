@@ -204,6 +204,10 @@ func TestLeaderBehindALostUploadKeepsNoDiscardedRecords(t *testing.T) {
 		w.crashNodes(a)
 		w.loseUpload(10, epoch)
 		w.startNodes(b)
+		w.sleep(2 * lease)
+		// The stopped replica has the gap, so this only opens the partition, and the next request gives it up.
+		w.retry("the opening", func() error { return b.admin().Reopen(w.ctx, "t", 0, true) })
+		w.await("the report of the gap", func() bool { return b.shows("records-unreadable") })
 		w.wantAfterRecovery(p, b, values[:10], 20)
 	})
 }
