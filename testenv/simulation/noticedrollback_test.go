@@ -68,6 +68,31 @@ func TestNoOrderOfStartsAndStopsReusesOffsetsAfterARollback(t *testing.T) {
 	}
 }
 
+// A directory stores its stamp more often than its claim, so a crash can leave only the stamp to date the rollback.
+func TestEveryNodeThatNoticesARollbackAwaitsTheReplicas(t *testing.T) {
+	for ran := lease; ran <= 12*time.Second; ran += lease {
+		t.Run(fmt.Sprint("crash after ", ran), func(t *testing.T) {
+			directed(t, func(w *world, a, b, _ *machine) {
+				p := w.createOld(settings{}, a, b)
+				older := w.stores().clone()
+				w.sleep(ran)
+				w.crashNodes(b)
+				w.awaitInSync(p, a)
+				w.produce(p, "new")
+				w.crashRunning()
+				w.bucket = older.bucket
+				w.restoreDatabase(older.database)
+
+				w.startNodes(b)
+				w.must(containing(b.logged(), "the control database is older than this node's data directory"))
+				w.equal(w.offer(p), []string(nil))
+				w.startInTurn(0, 2)
+				w.wantValues(p, "old", "new")
+			})
+		})
+	}
+}
+
 func TestStatusNamesTheNodesThatARollbackAwaits(t *testing.T) {
 	cluster.playEachStorage(t, func(w *world, configs settings) {
 		w.start()

@@ -83,12 +83,14 @@ func hasLeaderless(t control.Topic) bool {
 }
 
 // beforeRollback returns a time that precedes every start after the rollback which a directory has found, or the zero
-// time. State.Restored can be too late for that, because release 0.6.0 marks no start.
+// time. State.Restored can be too late for that, because release 0.6.0 marks no start. The claim's time alone can be
+// too early: the stamp that shows the rollback is stored more often, and so is the Observation beside it.
 func (s *State) beforeRollback(disk Disk) time.Time {
 	if disk.Claim == nil {
 		return time.Time{}
 	}
-	return slices.MinFunc([]time.Time{s.Restored, time.UnixMilli(disk.Claim.Reached.Ran)}, time.Time.Compare)
+	ran := slices.MaxFunc([]time.Time{disk.Witness.At, time.UnixMilli(disk.Claim.Reached.Ran)}, time.Time.Compare)
+	return slices.MinFunc([]time.Time{s.Restored, ran}, time.Time.Compare)
 }
 
 // hasOutdatedLeader reports whether p names a leader, and is known to have had none since the rollback that a directory
