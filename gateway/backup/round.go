@@ -23,6 +23,9 @@ import (
 // maxStalls is the number of attempts without less to copy than before, after which a round gives up.
 const maxStalls = 12
 
+// maxTrashStalls is the number after which it no longer waits for the trash of removals that ran during the round.
+const maxTrashStalls = 3
+
 // ErrBehind is wrapped by the error of a round that cannot catch up with the source.
 var ErrBehind = errors.New("the source changes faster than it is copied")
 
@@ -36,6 +39,7 @@ type attempt struct {
 	ignored []string // listed, but not ours
 
 	rewritten []string // see findRewritten
+	lateTrash bool     // see spareTrash
 
 	// The findings of the read-only pass.
 	read      bool
@@ -88,7 +92,7 @@ func (c *Copier) catchUp(ctx context.Context, t *transfer, source *Source) (*att
 			if err := t.recopy(ctx, source, a.suspect); err != nil {
 				return nil, err
 			}
-		} else if a.settled(previous) {
+		} else if a.settled(previous) && (!a.lateTrash || stalls >= maxTrashStalls) {
 			if restarted, err = c.startedSince(ctx, source); err != nil {
 				return nil, err
 			}
@@ -129,7 +133,7 @@ func (c *Copier) startedSince(ctx context.Context, source *Source) (bool, error)
 }
 
 func (c *Copier) attempt(ctx context.Context, t *transfer, source *Source, previous *attempt) (*attempt, error) {
-	a := &attempt{source: source, at: time.Now().UTC()}
+	a, had := &attempt{source: source, at: time.Now().UTC()}, t.have
 	if err := a.copy(ctx, t); err != nil {
 		return nil, err
 	}
@@ -162,8 +166,9 @@ func (c *Copier) attempt(ctx context.Context, t *transfer, source *Source, previ
 	if err != nil {
 		return nil, err
 	}
+	late, spared := a.spareTrash(late, had)
 	a.leaveOut(late)
-	if len(kept)+len(a.lostTrash) > 0 {
+	if spared || len(kept)+len(a.lostTrash) > 0 {
 		if r, err = a.inspect(ctx, c.target, false); err != nil {
 			return nil, err
 		}

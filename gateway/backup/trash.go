@@ -52,6 +52,23 @@ func (a *attempt) keepTrash(ctx context.Context, r *rebuild.Reading, have, commi
 	return err
 }
 
+// spareTrash returns the late segments that the attempt must leave out, and whether it keeps others. The WAL can stand
+// in for a segment of a live log, but not for one that a manifest names. Such a segment stays if the target had it
+// before the attempt, because the commit log was then listed after its upload. Otherwise it sets lateTrash, so that
+// another attempt follows.
+func (a *attempt) spareTrash(late []tiers.RemoteSegment, had list) (rest []tiers.RemoteSegment, spared bool) {
+	for _, s := range late {
+		manifests := a.objects.under(trash.PartitionPrefix(s.Partition))
+		trashed := slices.ContainsFunc(manifests, func(e *entry) bool { return trash.MayName(e.Key, s) })
+		if trashed && had.find(remote.SegmentKey(s)) != nil {
+			spared = true
+			continue
+		}
+		rest, a.lateTrash = append(rest, s), a.lateTrash || trashed
+	}
+	return rest, spared
+}
+
 // addLostTrash reports sorted keys as lost, and keeps those that the target has.
 func (a *attempt) addLostTrash(keys []string, have list) {
 	var kept list

@@ -210,6 +210,12 @@ func (r Range) Overlaps(s tiers.RemoteSegment) bool {
 	return s.Gen == r.Gen && s.Base < r.To && (s.End == 0 || r.From < s.End)
 }
 
+// MayName reports whether a key is that of a manifest which can name a segment of its partition.
+func MayName(key string, s tiers.RemoteSegment) bool {
+	r, ok := parseKey(key)
+	return ok && r.Overlaps(s)
+}
+
 // listIfAny is list that spares a topic without a document the listing.
 func (b *Bin) listIfAny(ctx context.Context, id tiers.TopicID, prefix string) ([]Range, Topic, error) {
 	if b == nil {
@@ -224,7 +230,7 @@ func (b *Bin) listIfAny(ctx context.Context, id tiers.TopicID, prefix string) ([
 }
 
 func (b *Bin) unexpired(ctx context.Context, id tiers.PartitionID) ([]Range, error) {
-	ranges, t, err := b.listIfAny(ctx, id.Topic, partitionPrefix(id))
+	ranges, t, err := b.listIfAny(ctx, id.Topic, PartitionPrefix(id))
 	if len(ranges) == 0 {
 		return nil, err
 	}

@@ -59,7 +59,7 @@ func (b *Bin) FreeTopic(ctx context.Context, id tiers.TopicID) ([]tiers.RemoteSe
 func (b *Bin) FreeHistory(
 	ctx context.Context, id tiers.PartitionID, gen tiers.HistoryGen,
 ) ([]tiers.RemoteSegment, error) {
-	ranges, _, err := b.listIfAny(ctx, id.Topic, partitionPrefix(id))
+	ranges, _, err := b.listIfAny(ctx, id.Topic, PartitionPrefix(id))
 	if err != nil {
 		return nil, err
 	}

@@ -61,14 +61,15 @@ type Range struct {
 
 func topicPrefix(id tiers.TopicID) string { return Prefix + id.Hex() + "/" }
 
-func partitionPrefix(id tiers.PartitionID) string {
+// PartitionPrefix begins the keys of a partition's manifests.
+func PartitionPrefix(id tiers.PartitionID) string {
 	return fmt.Sprintf("%s%010d/", topicPrefix(id.Topic), id.Index)
 }
 
 // Key returns the key of the manifest.
 func (r Range) Key() string {
 	return fmt.Sprintf("%s%010d-%020d-%020d-%s-%d-%d-%d-%t",
-		partitionPrefix(r.Partition), r.Gen, r.From, r.To, r.Cause, r.At, r.KeepMs, r.Bytes, r.Partial)
+		PartitionPrefix(r.Partition), r.Gen, r.From, r.To, r.Cause, r.At, r.KeepMs, r.Bytes, r.Partial)
 }
 
 func parseKey(key string) (r Range, ok bool) {
@@ -282,7 +283,7 @@ func (b *Bin) Ranges(ctx context.Context, id tiers.TopicID) ([]Range, error) {
 
 // RangesOf is Ranges for one partition.
 func (b *Bin) RangesOf(ctx context.Context, id tiers.PartitionID) ([]Range, error) {
-	return b.list(ctx, partitionPrefix(id))
+	return b.list(ctx, PartitionPrefix(id))
 }
 
 func (b *Bin) list(ctx context.Context, prefix string) (out []Range, _ error) {

@@ -29,7 +29,7 @@ type Use struct {
 // Key returns the key of the manifest, or the prefix of an absent one.
 func (u Use) Key() string {
 	if u.Absent {
-		return partitionPrefix(u.Partition)
+		return PartitionPrefix(u.Partition)
 	}
 	return u.Range.Key()
 }
