@@ -68,28 +68,36 @@ func TestNoOrderOfStartsAndStopsReusesOffsetsAfterARollback(t *testing.T) {
 	}
 }
 
-// A directory stores its stamp more often than its claim, so a crash can leave only the stamp to date the rollback.
+// A directory stores its stamp more often than its claim, and at a start or a stop also without renewing its lease.
 func TestEveryNodeThatNoticesARollbackAwaitsTheReplicas(t *testing.T) {
-	for ran := lease; ran <= 12*time.Second; ran += lease {
-		t.Run(fmt.Sprint("crash after ", ran), func(t *testing.T) {
-			directed(t, func(w *world, a, b, _ *machine) {
-				p := w.createOld(settings{}, a, b)
-				older := w.stores().clone()
-				w.sleep(ran)
-				w.crashNodes(b)
-				w.awaitInSync(p, a)
-				w.produce(p, "new")
-				w.crashRunning()
-				w.bucket = older.bucket
-				w.restoreDatabase(older.database)
+	for name, end := range map[string]func(*world, *machine){
+		"stop":  func(w *world, m *machine) { w.stopNodes(m) },
+		"crash": func(w *world, m *machine) { w.sleep(lease); w.crashNodes(m) },
+		"crash after a start": func(w *world, m *machine) {
+			w.crashNodes(m)
+			w.startNodes(m)
+			w.crashNodes(m)
+		},
+	} {
+		for _, ran := range []time.Duration{lease, lease + lease/24, lease + lease/12, lease + lease/8} {
+			t.Run(fmt.Sprint(name, ", copied after ", ran), func(t *testing.T) {
+				directed(t, func(w *world, a, b, _ *machine) {
+					p := w.createOld(settings{}, a, b)
+					w.sleep(ran)
+					older := w.stores().clone()
+					end(w, b)
+					w.awaitInSync(p, a)
+					w.produce(p, "new")
+					w.restoreSharedStores(older)
 
-				w.startNodes(b)
-				w.must(containing(b.logged(), "the control database is older than this node's data directory"))
-				w.equal(w.offer(p), []string(nil))
-				w.startInTurn(0, 2)
-				w.wantValues(p, "old", "new")
+					w.startNodes(b)
+					w.must(containing(b.logged(), "the control database is older than this node's data directory"))
+					w.equal(w.offer(p), []string(nil))
+					w.startInTurn(0, 2)
+					w.wantValues(p, "old", "new")
+				})
 			})
-		})
+		}
 	}
 }
 

@@ -186,8 +186,11 @@ func TestSkippedEpochsHideNoLogThatIsNewerThanTheDatabase(t *testing.T) {
 		w.crashNodes(b, c)
 		w.bucket = older.bucket
 		w.restoreDatabase(older.database)
-		for range 2 { // a further gap must not end the refusal
+		for i := range 2 { // a further gap must not end the refusal
 			w.startNodes(a)
+			if i == 0 { // it would wait for the others
+				w.must(containing(a.electIn("t"), "knows only the elections"))
+			}
 			w.retry("the refusal", func() error {
 				return containing(a.admin().Reopen(w.ctx, "t", 0, false), "knows only the elections", "strandline recover")
 			})

@@ -84,12 +84,15 @@ func hasLeaderless(t control.Topic) bool {
 
 // beforeRollback returns a time that precedes every start after the rollback which a directory has found, or the zero
 // time. State.Restored can be too late for that, because release 0.6.0 marks no start. The claim's time alone can be
-// too early: the stamp that shows the rollback is stored more often, and so is the Observation beside it.
+// too early, because the stamp that shows the rollback is stored more often.
 func (s *State) beforeRollback(disk Disk) time.Time {
 	if disk.Claim == nil {
 		return time.Time{}
 	}
-	ran := slices.MaxFunc([]time.Time{disk.Witness.At, time.UnixMilli(disk.Claim.Reached.Ran)}, time.Time.Compare)
+	ran := time.UnixMilli(disk.Claim.Reached.Ran)
+	if disk.Witness.RecordedAt.After(ran) {
+		ran = disk.Witness.RecordedAt
+	}
 	return slices.MinFunc([]time.Time{s.Restored, ran}, time.Time.Compare)
 }
 

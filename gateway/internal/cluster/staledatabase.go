@@ -7,6 +7,7 @@ package cluster
 
 import (
 	"context"
+	"time"
 
 	"github.com/strandline-io/strandline/tiers"
 )
@@ -15,6 +16,9 @@ import (
 type Witness struct {
 	Recorded    int64  `json:"recorded,omitempty"`    // the cluster record has had this stamp
 	Incarnation string `json:"incarnation,omitempty"` // of the database that had it
+	// RecordedAt is the database's time at which the node first saw Recorded there. It follows every state with a lower
+	// stamp, and so precedes the starts on a restored one.
+	RecordedAt time.Time `json:"recorded_at,omitzero"`
 	// Stopped means that Recorded is from the node's stop, and so covers everything that its logs have.
 	Stopped bool `json:"stopped,omitempty"`
 
@@ -91,7 +95,10 @@ func (s *State) confirmedBy(n *Node) bool {
 // observe returns w with the stamp that s has for a node's directory.
 func (w Witness) observe(s *State, id tiers.NodeID, disk string) Witness {
 	if n := s.Node(id); s.confirmedBy(n) && n.Disk == disk {
-		w.Recorded, w.Incarnation, w.Skipped = max(w.Recorded, n.Stamp), s.Verified, s.record.SkippedEpochs
+		if n.Stamp > w.Recorded {
+			w.Recorded, w.RecordedAt = n.Stamp, s.record.Now
+		}
+		w.Incarnation, w.Skipped = s.Verified, s.record.SkippedEpochs
 		w.Mixed, w.Nodes = s.runsEarlierRelease(), union(s.nodeIDs(), s.PossibleHolders())
 	}
 	return w
