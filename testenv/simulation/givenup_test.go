@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
@@ -54,6 +55,34 @@ func TestDatabaseThatIsLostRightAfterAnElectionRevivesNoLog(t *testing.T) {
 		w.loseAndRecover(a, "database", nil)
 		w.startInTurn(2, 0, 1)
 		w.equal(p.row().Replicas, []tiers.NodeID{1})
+	})
+}
+
+// Otherwise the next recovery would give up the log, although the partition has never gone on without it.
+func TestElectionOutlastsACallerThatLeavesAfterItsDecision(t *testing.T) {
+	directed(t, func(w *world, a, _, _ *machine) {
+		p := w.loseMove(settings{}, "both")
+		w.startInTurn(0, 1)
+		slow, release := context.WithTimeout(w.ctx, 2*time.Second)
+		defer release()
+		w.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "cluster/snapshot/", Sticky: true, Hold: slow.Done()})
+		ctx, leave := context.WithCancel(w.ctx)
+		defer time.AfterFunc(time.Second, leave).Stop()
+		w.must(a.broker().Cluster().ElectUnclean(ctx, p.id())[p.id()])
+		w.require(ctx.Err() != nil, "the election has not waited for the snapshot")
+		w.wantValues(p, "old")
+	})
+}
+
+func TestOutageOfTheBucketBlocksNoElectionWithoutAnAwaitedNode(t *testing.T) {
+	directed(t, func(w *world, a, _, _ *machine) {
+		p := w.loseMove(settings{}, "both")
+		w.startInTurn(0, 1)
+		w.bucket.Add(memory.Fault{Ops: memory.OpPut, Sticky: true, Err: remote.ErrDenied})
+		w.must(a.electIn("t"))
+		a.awaitLogged("the next snapshot will")
+		w.bucket.Clear()
+		w.wantValues(p, "old")
 	})
 }
 

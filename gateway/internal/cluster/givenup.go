@@ -12,6 +12,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/pause"
 )
 
 // givenUpKind is the kind of the document of a givenUp. docs/internals/format/control-plane.md has the format.
@@ -65,7 +66,7 @@ func (m *Member) readGivenUp(ctx context.Context) (givenUp, error) {
 	return decodeGivenUp(d.Body, m.State().record.Now), err
 }
 
-// giveUp must precede the removal or the elections that its keys name.
+// giveUp must precede the removal or the elections that its keys name. Both need a context from outlastCaller.
 func (m *Member) giveUp(ctx context.Context, keys ...string) error {
 	documents, ok := m.o.Store.(control.DocumentStore)
 	if !ok || len(keys) == 0 {
@@ -82,12 +83,35 @@ func (m *Member) giveUp(ctx context.Context, keys ...string) error {
 	if err != nil {
 		return err
 	}
+	requested, err := m.update(ctx, func(s *State) error { s.SnapshotsWanted++; return nil })
+	if err != nil {
+		return err
+	}
 	ctx, cancel := context.WithTimeout(ctx, atMostHalf(ctx, AnswerWait))
 	defer cancel()
-	if err := m.Snapshot(ctx); err != nil { // an outage of the bucket must not keep a partition without a leader
-		m.o.Log.Warn("failed to record in the bucket which logs were given up; the next snapshot will", "err", err)
+	stored := func(s *State) bool { return s.SnapshotsDone >= requested.SnapshotsWanted }
+	// An outage of the bucket must not keep a partition without a leader.
+	_ = m.await(ctx, func(s *State) bool { return stored(s) || s.JournalError != "" })
+	if !stored(m.State()) {
+		m.o.Log.Warn("failed to record in the bucket which logs were given up; the next snapshot will")
 	}
 	return nil
+}
+
+// outlastCaller returns a context that has the deadline of ctx, but ends only some time after its cancellation. A
+// caller that leaves during giveUp would otherwise store the decision without the change that it belongs to.
+func outlastCaller(ctx context.Context) (out context.Context, _ context.CancelFunc) {
+	var cancel context.CancelFunc
+	if deadline, ok := ctx.Deadline(); ok {
+		out, cancel = context.WithDeadline(context.WithoutCancel(ctx), deadline)
+	} else {
+		out, cancel = context.WithCancel(context.WithoutCancel(ctx))
+	}
+	stop := context.AfterFunc(ctx, func() {
+		pause.For(out, 2*AnswerWait)
+		cancel()
+	})
+	return out, func() { stop(); cancel() }
 }
 
 // giveUpHolders calls giveUp for the elections that can be held although there are PossibleHolders. It returns their

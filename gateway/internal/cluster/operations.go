@@ -58,6 +58,9 @@ func (m *Member) Remove(ctx context.Context, id tiers.NodeID) error {
 		}
 	}
 	if s := m.State(); in(s.PossibleHolders())(id) && (s.Node(id) == nil || !s.leased(s.Node(id))) {
+		var cancel context.CancelFunc
+		ctx, cancel = outlastCaller(ctx)
+		defer cancel()
 		if err := m.giveUp(ctx, nodeKey(id)); err != nil {
 			return err
 		}

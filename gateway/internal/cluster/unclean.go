@@ -151,6 +151,11 @@ func (m *Member) ElectUnclean(ctx context.Context, ids ...tiers.PartitionID) map
 		}
 	}
 	refuse(m.prepareRebuilt(ctx, rows, ballots))
+	if ctx.Err() == nil && len(m.State().PossibleHolders()) > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = outlastCaller(ctx)
+		defer cancel()
+	}
 	refuse(m.giveUpHolders(ctx, rows, rules))
 	return m.Apply(ctx, opElect, rules)
 }
