@@ -2,7 +2,8 @@ package broker
 
 // A request to accept a loss asks the running replicas before it opens a log without a lost segment, so that one
 // with more records leads instead. It then continues on whichever replica leads. For a partition without a leader,
-// it only holds the election, because nobody has been shown what the new leader lacks.
+// it only holds the election, because nobody has been shown what the new leader lacks. A stopped replica may have the
+// last copy of a range, and would delete it, so the request then accepts only what the status has shown.
 
 import (
 	"cmp"
@@ -36,7 +37,7 @@ func (b *Broker) acceptLoss(ctx context.Context, tp tiers.TopicPartition) (struc
 	default:
 		moved, err = b.openDespiteLoss(ctx, s)
 	}
-	skips := seen || !b.hasStoppedReplica(s.identity) // which would delete its copy of a range that nobody has seen
+	skips := seen || !b.hasStoppedReplica(s.identity)
 	switch {
 	case err != nil:
 	case moved && skips:
@@ -72,6 +73,11 @@ func (b *Broker) openDespiteLoss(ctx context.Context, s *slot) (moved bool, err 
 	if moved, err := b.yieldToReturned(ctx, s, ends, id.Replicas); moved || err != nil {
 		return moved, err
 	}
+	if b.hasStoppedReplica(id) {
+		if opened, err := b.confirmFailure(ctx, s); opened || err != nil {
+			return false, err
+		}
+	}
 	accepted := &acceptance{replicaLineage: ends.BestLineage(b.row(id.Name))}
 	for _, e := range ends {
 		accepted.replicaEnd = max(accepted.replicaEnd, e.OnDisk)
@@ -93,6 +99,21 @@ func (b *Broker) openDespiteLoss(ctx context.Context, s *slot) (moved bool, err 
 			"or stop that node if you must give up its records", holders[0])
 	}
 	return false, err
+}
+
+// confirmFailure tries to open a partition without accepting a loss. It returns an error if that fails in another way
+// than before.
+func (b *Broker) confirmFailure(ctx context.Context, s *slot) (opened bool, _ error) {
+	s.mu.Lock()
+	shown := s.logged
+	s.mu.Unlock()
+	err := b.host.retry(ctx, s, nil)
+	if err == nil || err.Error() == shown {
+		return err == nil, nil
+	}
+	return false, tiers.E(tiers.Conflict, opAcceptLoss, s.identity.Name.String(), "nothing was given up, because this "+
+		"failure is new and a stopped replica may have the records; start all replicas, or repeat this command: %s",
+		err.Error())
 }
 
 // askFollowers returns the log ends of a partition's running followers, and fails unless all of them answer.

@@ -74,7 +74,8 @@ func failed(o *partition.Owner) bool {
 
 // Reopen retries an offline partition now and returns the result. With acceptLoss, the partition
 // opens although acknowledged records are missing, and its unreadable ranges are skipped.
-// A partition without a leader then gets one in an unclean election.
+// A partition without a leader then gets one in an unclean election. That request, and one
+// that finds a new loss while a replica is stopped, must be repeated to accept what it has found.
 func (b *Broker) Reopen(ctx context.Context, topic string, index int32, acceptLoss bool) error {
 	tp := tiers.TopicPartition{Topic: topic, Partition: index}
 	if acceptLoss {

@@ -61,7 +61,7 @@ type slot struct {
 	closedAt time.Time     // when the last owner closed; zero if there was none
 	openedAt time.Time     // when the partition last opened
 	relapse  time.Duration // backoff before reopening a partition that failed again
-	logged   string        // the last reason that was logged
+	logged   string        // why the last attempt to open it has failed
 
 	accepted *acceptance // applies to the next attempt only
 

@@ -69,6 +69,31 @@ func TestAcceptingALossWithoutALeaderOnlyElects(t *testing.T) {
 	})
 }
 
+// The leader is offline for another fault, behind which it lacks an upload.
+func TestAcceptingALossSparesAnUnseenTailOfAStoppedReplica(t *testing.T) {
+	var hook atomic.Pointer[func() error]
+	directedAfter(t, intercepting(hookOpens(2, &hook)), func(w *world, a, b, _ *machine) {
+		p, values := w.createOn("t", settings{"min.insync.replicas": "1"}, b, a), numbered("a", 20)
+		w.produce(p, values[:15]...)
+		w.stopNodes(b)
+		w.awaitInSync(p, a)
+		w.produce(p, values[15:]...)
+		w.uploadAll(p, 20)
+		epoch := p.row().Epoch
+		w.crashNodes(a)
+		w.loseUpload(0, epoch)
+		hook.Store(new(func() error { return errors.New("another fault") }))
+		w.startNodes(b)
+		w.retry("the election", func() error { return containing(b.electIn("t"), "another fault") })
+		hook.Store(nil)
+
+		w.rejected(b.admin().Reopen(w.ctx, "t", 0, true), "a stopped replica may have the records")
+		w.startNodes(a)
+		w.retry("the repeated request", func() error { return b.admin().Reopen(w.ctx, "t", 0, true) })
+		w.wantValues(p, values...)
+	})
+}
+
 // The leader is offline for another fault, and finds its corrupt record only while it opens.
 func TestAcceptingALossSparesAnUnseenRangeOfAStoppedReplica(t *testing.T) {
 	var hook atomic.Pointer[func() error]
