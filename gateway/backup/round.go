@@ -23,7 +23,8 @@ import (
 // maxStalls is the number of attempts without less to copy than before, after which a round gives up.
 const maxStalls = 12
 
-// maxTrashStalls is the number after which it no longer waits for the trash of removals that ran during the round.
+// maxTrashStalls limits the attempts that a round repeats only for new trash, so that a series of removals cannot make
+// it fail. It counts as maxStalls does.
 const maxTrashStalls = 3
 
 // ErrBehind is wrapped by the error of a round that cannot catch up with the source.

@@ -10,7 +10,6 @@ import (
 
 	"github.com/strandline-io/strandline/gateway"
 	admin "github.com/strandline-io/strandline/gateway/admin/client"
-	"github.com/strandline-io/strandline/gateway/backup"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/model"
 	"github.com/strandline-io/strandline/gateway/rebuild"
@@ -25,13 +24,7 @@ func (w *world) firstRound(via *machine) *memory.Bucket {
 }
 
 // round is firstRound without a new metadata snapshot.
-func (w *world) round() *memory.Bucket {
-	target := memory.New()
-	copier := backup.NewCopier(w.bucket.Clone(), target, backup.Options{})
-	defer copier.Close()
-	checked(copier.Round(w.ctx))(w)
-	return target
-}
+func (w *world) round() *memory.Bucket { return w.roundOf(w.bucket.Clone()) }
 
 // promoteSurvivor stops the nodes, and replaces the bucket with a backup and the database with a new one.
 func (w *world) promoteSurvivor(target *memory.Bucket, keep bool) rebuild.Report {
