@@ -57,14 +57,15 @@ func (l *Log) noteEvicted(n int) {
 	l.times = evictedTimes{End: l.segs[n].base, Latest: latest}
 }
 
-// forgetEvictedTimes precedes a restart, after which the same offsets can name other records.
-func (l *Log) forgetEvictedTimes() error {
+// forgetRemoved drops the evictedTimes and the trimmedEpochs. It precedes a restart, after which the same offsets can
+// name other records.
+func (l *Log) forgetRemoved() error {
 	l.times = evictedTimes{}
-	if l.integrity.Times == l.times {
+	if l.integrity.Times == l.times && l.integrity.Trimmed == (trimmedEpochs{}) {
 		return nil
 	}
 	next := l.integrity
-	next.Times = l.times
+	next.Times, next.Trimmed = l.times, trimmedEpochs{}
 	if err := l.o.Disk.ForDeletion(func() error { return l.writeState(integrityFile, next) }); err != nil {
 		return err
 	}

@@ -22,7 +22,8 @@ type integrity struct {
 	Evicted    string       `json:"earlier_epochs,omitempty"`
 	EvictedEnd tiers.Offset `json:"earlier_end,omitempty"`
 
-	Times evictedTimes `json:"earlier_times,omitzero"`
+	Times   evictedTimes  `json:"earlier_times,omitzero"`
+	Trimmed trimmedEpochs `json:"trimmed,omitzero"`
 }
 
 // skip returns the first offset from o on that was not skipped on purpose.

@@ -234,7 +234,8 @@ func (p *opening) checkStart(first tiers.Offset) {
 	if p.saved.start <= known || lowest(first, kept) >= p.saved.start {
 		return
 	}
-	p.o.Log.Error("ignoring a corrupt log-start-offset-checkpoint entry because it would hide records that were not deleted",
+	p.o.Log.Error("ignoring a log-start-offset-checkpoint entry that would hide records, because the control database "+
+		"has a lower log start; a recovery or a rollback has undone a trim or an expiry, or the file is corrupt",
 		"checkpoint_offset", p.saved.start, "log_start", known, "first_local_offset", first, "first_remote_offset", kept)
 	p.saved.start = known
 }
@@ -295,6 +296,11 @@ func (p *opening) readLineage(first tiers.Offset) error {
 		return err
 	}
 	lineage, derr := decodeEpochs(b)
+	if derr == nil {
+		if lineage, err = p.withTrimmed(lineage, first); err != nil {
+			return err
+		}
+	}
 	p.ends, p.onDisk, p.decided, p.began = lineage, b, derr == nil, tiers.NoOffset
 	if derr != nil || !p.reaches(lineage, first) || p.o.Hides != nil && p.o.Hides(lineage, first) {
 		if p.earlier, err = p.evictedLineage(first); err != nil {

@@ -149,7 +149,7 @@ func (l *Log) Restart(st Start) error {
 		return nil // the log already has this state
 	}
 	err := l.lower(min(st.At, l.Flushed()), min(st.LogStart, l.LogStart()), func() error {
-		if err := l.forgetEvictedTimes(); err != nil {
+		if err := l.forgetRemoved(); err != nil {
 			return err
 		}
 		if err := l.recordRestart(st); err != nil {
@@ -301,6 +301,7 @@ func (l *Log) RaiseLogStart(o tiers.Offset) error {
 	if o <= l.LogStart() {
 		return nil
 	}
+	l.recordTrimmed(o)
 	if err := l.o.Disk.raiseStart(l, o, func() { l.logStart.Store(int64(o)) }); err != nil {
 		return err
 	}

@@ -1,0 +1,68 @@
+package local
+
+// A rollback of the control database can lower the log start again. The leader epoch checkpoint then lacks the epochs
+// of the offsets that return, and the restored bucket may lack them too. A guess would reject the other replicas'
+// copies of those records, or accept discarded ones, so the integrity checkpoint keeps the epochs.
+
+import (
+	"errors"
+
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// maxTrimmedEpochs limits the size of the integrity checkpoint, which keeps the newest ones.
+const maxTrimmedEpochs = 1000
+
+// trimmedEpochs has the leader epochs of the offsets below End, which the log start has passed.
+type trimmedEpochs struct {
+	Epochs string       `json:"epochs"` // the text of a leader epoch checkpoint
+	End    tiers.Offset `json:"end"`
+}
+
+// before returns l preceded by the epochs of the earlier offsets, if they are known. start is where an empty l begins.
+func (t trimmedEpochs) before(l tiers.Lineage, start tiers.Offset) tiers.Lineage {
+	if len(l) > 0 {
+		start = l[0].Start
+	}
+	earlier, corrupt := decodeEpochs([]byte(t.Epochs))
+	if corrupt != nil || t.End < start {
+		return l
+	}
+	joined := earlier.TruncateEnd(start)
+	if len(l) > 0 && l[0].Epoch < joined.Last() { // they are from another history
+		return l
+	}
+	for _, e := range l {
+		joined = joined.Assign(e.Epoch, e.Start)
+	}
+	return joined
+}
+
+// recordTrimmed precedes a rise of the log start. A full disk must still trim, so a failure is only logged.
+func (l *Log) recordTrimmed(start tiers.Offset) {
+	epochs := l.integrity.Trimmed.before(l.lineage, l.LogStart()).TruncateEnd(start)
+	next := l.integrity
+	next.Trimmed = trimmedEpochs{string(encodeEpochs(epochs[max(len(epochs)-maxTrimmedEpochs, 0):])), start}
+	if err := l.writeState(integrityFile, next); err != nil {
+		l.o.Log.Warn("failed to record the leader epochs below the log start offset", "err", err)
+		return
+	}
+	l.integrity = next
+}
+
+// withTrimmed extends the lineage of a checkpoint back to the log start, if that has fallen. first is the base of the
+// first segment.
+func (p *opening) withTrimmed(l tiers.Lineage, first tiers.Offset) (tiers.Lineage, error) {
+	began := first
+	if len(l) > 0 {
+		began = l[0].Start
+	}
+	if p.saved.start == tiers.NoOffset || p.saved.start >= began {
+		return l, nil
+	}
+	var in integrity
+	if err := p.readState(integrityFile, &in); err != nil && !isNotExist(err) && !errors.Is(err, errStateFile) {
+		return nil, err
+	}
+	return in.Trimmed.before(l, began).TruncateStart(p.saved.start), nil
+}
