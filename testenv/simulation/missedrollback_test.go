@@ -520,7 +520,7 @@ func TestGapAfterAFollowersRecordsAbortsTheirTransactions(t *testing.T) {
 	})
 }
 
-// The followers are in sync according to the database, and one takes over before it has copied the newer records.
+// A follower takes over before it has copied the newer records.
 func TestLateLeaderSetsAsideWhatItsSuccessorLacks(t *testing.T) {
 	directed(t, func(w *world, late, b, c *machine) {
 		p := w.createOn("t", nil, late, b, c)
@@ -531,7 +531,8 @@ func TestLateLeaderSetsAsideWhatItsSuccessorLacks(t *testing.T) {
 		w.sleep(lease) // for the stamps
 		w.rollBackAllBut(late, older)
 		heal := all(w.net.Cut(late.name, b.name), w.net.Cut(late.name, c.name))
-		w.startNodes(late, b, c)
+		w.startNodes(b, c) // first, or the partition would wait for the answers of all three
+		w.startNodes(late)
 		w.must(w.storeElection(p, late, true))
 		w.awaitLeader(p)
 		w.must(w.storeElection(p, b, true))

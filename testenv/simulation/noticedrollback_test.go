@@ -86,6 +86,7 @@ func TestEveryNodeThatNoticesARollbackAwaitsTheReplicas(t *testing.T) {
 					w.sleep(ran)
 					older := w.stores().clone()
 					end(w, b)
+					w.sleep(2 * lease) // its last fetch can still add it to the in-sync replicas
 					w.awaitInSync(p, a)
 					w.produce(p, "new")
 					w.restoreSharedStores(older)
