@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/strandline-io/strandline/gateway"
@@ -22,7 +23,8 @@ func TestCluster(t *testing.T) {
 		}
 	}
 	n := start(t, l)
-	defer stop(t, n)
+	stopOnce := sync.OnceFunc(func() { stop(t, n) })
+	defer stopOnce()
 	if _, err := client.New(n.AdminAddr(), nil).CreateTopic(t.Context(), client.NewTopic{Name: "t"}); err != nil {
 		t.Fatal(err)
 	}
@@ -55,14 +57,15 @@ func TestCluster(t *testing.T) {
 	if _, err := client.New(n.AdminAddr(), nil).ProduceTo(t.Context(), "t", 0, client.Record{}); err != nil {
 		t.Fatal(err) // it creates a partition directory
 	}
+	if err := n.Broker().Snapshot(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	stopOnce() // a running node rewrites the file
 	// The directory has run on a rebuild from before the bucket's first snapshot.
 	path := filepath.Join(l.DataDir, "claim-history")
 	history, err := os.ReadFile(path)
 	holder, _, _ := strings.Cut(string(history), "\n")
 	if err = cmp.Or(err, os.WriteFile(path, []byte(holder+" rebuilt:0 2:aaaaaaaa:0:0\n"), 0o600)); err != nil {
-		t.Fatal(err)
-	}
-	if err := n.Broker().Snapshot(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	want(t, Run(t.Context(), isolated(l)), "bucket.claim", Failed, "has run on an older backup")
