@@ -66,6 +66,9 @@ func (b *Broker) openDespiteLoss(ctx context.Context, s *slot) (moved bool, err 
 		b.reopenFollowers(ctx, id.Name)
 		return false, nil
 	}
+	s.mu.Lock()
+	shown := s.shown // before this request causes any attempt
+	s.mu.Unlock()
 	ends, err := b.askFollowers(ctx, id)
 	if err != nil {
 		return false, tiers.E(tiers.Other, opAcceptLoss, id.Name.String(), "%w", err)
@@ -73,17 +76,20 @@ func (b *Broker) openDespiteLoss(ctx context.Context, s *slot) (moved bool, err 
 	if moved, err := b.yieldToReturned(ctx, s, ends, id.Replicas); moved || err != nil {
 		return moved, err
 	}
-	if b.hasStoppedReplica(id) {
-		if opened, err := b.confirmFailure(ctx, s); opened || err != nil {
-			return false, err
-		}
-	}
 	accepted := &acceptance{replicaLineage: ends.BestLineage(b.row(id.Name))}
+	if b.hasStoppedReplica(id) {
+		accepted.only = &shown
+	}
 	for _, e := range ends {
 		accepted.replicaEnd = max(accepted.replicaEnd, e.OnDisk)
 	}
 	if err = b.host.retry(ctx, s, accepted); err == nil {
 		return false, nil
+	}
+	if accepted.only != nil && shown.Lacks(err) {
+		return false, tiers.E(tiers.Conflict, opAcceptLoss, id.Name.String(), "the status had not shown the following "+
+			"loss, and a stopped replica may have the records; start all replicas, or repeat this command to accept it: %s",
+			err.Error())
 	}
 	holders := s.holders(ends)
 	if len(holders) > 0 {
@@ -99,21 +105,6 @@ func (b *Broker) openDespiteLoss(ctx context.Context, s *slot) (moved bool, err 
 			"or stop that node if you must give up its records", holders[0])
 	}
 	return false, err
-}
-
-// confirmFailure tries to open a partition without accepting a loss. It returns an error if that fails in another way
-// than before.
-func (b *Broker) confirmFailure(ctx context.Context, s *slot) (opened bool, _ error) {
-	s.mu.Lock()
-	shown := s.logged
-	s.mu.Unlock()
-	err := b.host.retry(ctx, s, nil)
-	if err == nil || err.Error() == shown {
-		return err == nil, nil
-	}
-	return false, tiers.E(tiers.Conflict, opAcceptLoss, s.identity.Name.String(), "nothing was given up, because this "+
-		"failure is new and a stopped replica may have the records; start all replicas, or repeat this command: %s",
-		err.Error())
 }
 
 // askFollowers returns the log ends of a partition's running followers, and fails unless all of them answer.

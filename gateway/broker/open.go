@@ -145,7 +145,7 @@ func (h *host) goOffline(s *slot, err error, wait time.Duration) {
 	})
 	s.mu.Lock()
 	again := s.logged == err.Error()
-	s.logged = err.Error()
+	s.logged, s.shown = err.Error(), s.shown.With(err)
 	s.mu.Unlock()
 	switch {
 	case again, errors.Is(err, trash.ErrAbandoned): // already logged
@@ -171,7 +171,7 @@ func (h *host) tryOpen(s *slot) (requests []chan error, err error) {
 	deps.Acknowledged, deps.DurableEnd = s.acked, s.durable
 	if s.accepted != nil {
 		deps.AcceptLoss, deps.ReplicaEnd = true, s.accepted.replicaEnd
-		deps.ReplicaLineage = s.accepted.replicaLineage
+		deps.ReplicaLineage, deps.AcceptOnly = s.accepted.replicaLineage, s.accepted.only
 		s.accepted = nil
 	}
 	deps.Outside = func(call func()) { turn.outside(ctx, call) }
@@ -213,7 +213,7 @@ func (h *host) serve(ctx context.Context, s *slot, owner *partition.Owner, opene
 		h.o.Log.Info("partition is back online", "partition", s.identity.Name.String(), "log_end", owner.View().LogEnd)
 	}
 	s.openedAt, s.logged, s.accepted = h.o.Now(), "", nil
-	s.acked, s.durable = 0, 0
+	s.acked, s.durable, s.shown = 0, 0, partition.ShownLosses{}
 	s.epochUsed.Store(true)
 	s.state.Store(&slotState{owner: owner})
 	h.ownersChanged.Broadcast()

@@ -136,6 +136,7 @@ func (h *host) slotOf(tp tiers.TopicPartition) (*slot, error) {
 type acceptance struct {
 	replicaEnd     tiers.Offset // see partition.Deps.ReplicaEnd
 	replicaLineage tiers.Lineage
+	only           *partition.ShownLosses
 }
 
 // retry makes an attempt to open this node's replica now, unless it is open. accepted may be nil.

@@ -63,6 +63,9 @@ type slot struct {
 	relapse  time.Duration // backoff before reopening a partition that failed again
 	logged   string        // why the last attempt to open it has failed
 
+	// shown has the losses of all failures since the partition was last open. An attempt that accepts one can fail for
+	// the next before it has changed anything, and the node's own attempts then show the first again.
+	shown    partition.ShownLosses
 	accepted *acceptance // applies to the next attempt only
 
 	// before is the previous slot, which owns the partition's directory until it has closed.

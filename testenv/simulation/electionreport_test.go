@@ -118,3 +118,44 @@ func TestAcceptingALossSparesAnUnseenRangeOfAStoppedReplica(t *testing.T) {
 		w.wantValues(p, "old", "corrupt", "last")
 	})
 }
+
+// The leader's disk has lost its tail, which the status shows. Behind that, the upload before the tail is lost too.
+func TestAcceptingALossSparesASecondOneOfAStoppedReplica(t *testing.T) {
+	for _, repeats := range []bool{false, true} {
+		t.Run(fmt.Sprint("repeats ", repeats), func(t *testing.T) {
+			directed(t, func(w *world, a, b, _ *machine) {
+				p := w.createOn("t", settings{"min.insync.replicas": "1"}, a, b)
+				w.produce(p, "old")
+				w.produce(p, "uploaded")
+				w.uploadAll(p, 2)
+				w.produce(p, "shared")
+				w.awaitCopies("shared", b)
+				epoch := p.row().Epoch
+				w.stopNodes(b)
+				w.awaitInSync(p, a)
+				w.must(a.configure(p, settings{"remote.log.copy.disable": "true"}))
+				w.stopNodes(a)
+				w.loseUpload(0, epoch)
+				for _, name := range a.glob(fmt.Sprintf("*-0/h1/%020d.*", 2)) {
+					w.must(a.currentDisk().Remove(name))
+				}
+				w.dropTail(a, "old")
+				w.startInTurn(0)
+				w.must(containing(checked(a.conditions())(w), "without offsets [2,3)"))
+
+				err := a.admin().Reopen(w.ctx, "t", 0, true)
+				w.must(containing(err, "a stopped replica may have the records", "without offsets [1,3)"))
+				if repeats {
+					w.sleep(10 * time.Minute) // the node's own attempts fail for the first loss
+					w.must(a.admin().Reopen(w.ctx, "t", 0, true))
+					w.produce(p, "next")
+					w.wantRecords(p, atOffsets(0, "old"), atOffsets(3, "next"))
+					return
+				}
+				w.startInTurn(1)
+				w.retry("the repeated request", func() error { return a.admin().Reopen(w.ctx, "t", 0, true) })
+				w.wantValues(p, "old", "uploaded", "shared")
+			})
+		})
+	}
+}

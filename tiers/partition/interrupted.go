@@ -52,7 +52,7 @@ func (s *state) releaseDamagedUploads() {
 
 func (s *state) finishUploads(o opening, rows []tiers.RemoteSegment) error {
 	for _, row := range rows {
-		if o.deps.Cache == nil && o.deps.AcceptLoss {
+		if o.deps.Cache == nil && o.deps.accepts(lostRecords(row.Base, row.End)) {
 			continue
 		}
 		finished, err := s.completeObjects(o, row)
@@ -83,7 +83,7 @@ func (s *state) noteDamagedUpload(o opening, row tiers.RemoteSegment, cause erro
 	if row.End > s.damagedUpload.End {
 		s.damagedUpload = row
 	}
-	if !o.deps.AcceptLoss {
+	if !o.deps.accepts(lostRecords(row.End-1, row.End)) { // a refusal names only the offsets beyond the log
 		s.catalog.Spare(row.ID)
 	}
 }
@@ -157,8 +157,9 @@ func (s *state) isSafeInWAL(o opening, row tiers.RemoteSegment) bool {
 // completeObjects returns the finished row of an upload, and writes its metadata object if that is missing.
 func (s *state) completeObjects(o opening, row tiers.RemoteSegment) (_ tiers.RemoteSegment, err error) {
 	if o.deps.Cache == nil {
-		return row, tiers.E(tiers.RemoteUnavailable, "", "", "this node was started without a bucket: configure the "+
+		err := tiers.E(tiers.RemoteUnavailable, "", "", "this node was started without a bucket: configure the "+
 			"bucket setting and restart it, or give them up with `strandline topic reopen TOPIC --accept-loss`")
+		return row, refuse(err, lostRecords(row.Base, row.End))
 	}
 	bucket := o.deps.Cache.Bucket()
 	o.outside(func() { row, err = upload.Stored(o.ctx, bucket, row) })

@@ -39,16 +39,18 @@ func (s *state) passLostCommits(o opening, keep bool) (at tiers.Offset, replaces
 	afterDisk := keep && at == s.local.LogEnd()
 	lost := fmt.Errorf("write-ahead log commits were lost, so new records could reuse offsets: segments reach "+
 		"offset %d, but the write-ahead log ends at offset %d", at, end)
+	commits := loss{ofCommits, local.Range{From: end, To: at}}
 	switch {
 	case o.deps.AcceptLoss && o.deps.ReplicaEnd > at: // the replica with the longer log takes over
 		return 0, false, &seal.LostSegmentError{WALStart: o.deps.ReplicaEnd, Err: lost}
-	case o.deps.AcceptLoss, afterDisk && o.deps.recovering():
+	case o.deps.accepts(commits), afterDisk && o.deps.recovering():
 	case afterDisk:
-		return 0, false, fmt.Errorf("%w; restore the latest control database and bucket, or stop all nodes and run "+
+		err := fmt.Errorf("%w; restore the latest control database and bucket, or stop all nodes and run "+
 			"`strandline recover` on %s, which keeps the records on its disk", lost, s.id.machine())
+		return 0, false, refuse(err, commits, lostAnywhere(ofProof)) // no commit can prove those records
 	default:
-		return 0, false, fmt.Errorf("%w; restore wal/index/ in the bucket, or continue at offset %d with "+
-			"`strandline topic reopen TOPIC --accept-loss`", lost, at)
+		return 0, false, refuse(fmt.Errorf("%w; restore wal/index/ in the bucket, or continue at offset %d with "+
+			"`strandline topic reopen TOPIC --accept-loss`", lost, at), commits)
 	}
 	if !afterDisk {
 		return at, false, s.salvageWAL(o, end)
@@ -69,9 +71,9 @@ func (s *state) passLongerLog(o opening, own, walEnd tiers.Offset) error {
 	lost := fmt.Errorf("offsets [%d,%d) are only on another replica's disk, which failed before it could continue the "+
 		"write-ahead log: start that node; if its log is lost or set aside, skip these offsets with "+
 		"`strandline topic reopen TOPIC --accept-loss`", own, o.continuations.last)
-	switch {
-	case !o.deps.AcceptLoss:
-		return &seal.LostSegmentError{WALStart: o.continuations.last, Err: lost}
+	switch skipped := lostRecords(own, o.continuations.last); {
+	case !o.deps.accepts(skipped):
+		return refuse(&seal.LostSegmentError{WALStart: o.continuations.last, Err: lost}, skipped)
 	case o.deps.ReplicaEnd > own:
 		return &seal.LostSegmentError{WALStart: o.deps.ReplicaEnd, Err: lost}
 	}

@@ -75,7 +75,7 @@ func (s *state) lostLineage(o opening) tiers.Lineage {
 // fillAcceptedLoss stores the missing ranges of a sealed partition whose loss the operator accepted.
 func (s *state) fillAcceptedLoss(o opening, keep bool) error {
 	for _, r := range replication.Missing(s.bucketTiers(), s.onDisk(), keep) {
-		if !o.deps.AcceptLoss && !s.id.Seal.Accepts(r) {
+		if !o.deps.accepts(lostRecords(r.From, r.End)) && !s.id.Seal.Accepts(r) {
 			continue
 		}
 		if s.wal.lineage.EpochFor(r.From) == tiers.NoEpoch {

@@ -77,8 +77,8 @@ func (s *state) continueBefore(o opening, lost []tiers.RemoteSegment, log remote
 		usable = min(usable, max(first.Base, from))
 	}
 	if usable < end {
-		if !o.deps.AcceptLoss {
-			return s.lost(max(usable, lost[0].Base), log.Bound)
+		if from := max(usable, lost[0].Base); !o.deps.accepts(lostRecords(from, log.Bound)) {
+			return s.lost(from, log.Bound)
 		}
 		if err := s.yieldFrom(usable); err != nil {
 			return err

@@ -86,11 +86,12 @@ func (s *state) checkAcknowledged(o opening) error {
 	if end >= acked {
 		return nil
 	}
-	if !o.deps.AcceptLoss && acked == s.lostUploadEnd(o) && !s.id.alone() {
+	accepted := o.deps.accepts(lostRecords(end, acked))
+	if !accepted && acked == s.lostUploadEnd(o) && !s.id.alone() {
 		const remedy = "start all replicas with their own disks and run `strandline topic reopen TOPIC`"
 		return &LostUploadError{o.deps.LostUpload, s.lostUnless(remedy, end, acked)}
 	}
-	if !o.deps.AcceptLoss {
+	if !accepted {
 		return s.lost(end, acked)
 	}
 	if err := s.giveUpTail(o, acked); err != nil {
@@ -107,11 +108,11 @@ func (s *state) lost(end, acked tiers.Offset) error {
 }
 
 func (s *state) lostUnless(remedy string, end, acked tiers.Offset) error {
-	return tiers.E(tiers.StorageFailed, "open", s.place,
+	return refuse(tiers.E(tiers.StorageFailed, "open", s.place,
 		"acknowledged records are lost: the log ends at offset %d, but offsets below %d were acknowledged; %s, "+
 			"or run `strandline topic reopen TOPIC --accept-loss` to continue at offset %d without "+
 			"offsets [%d,%d); any later records are lost too, and their offsets are assigned again",
-		end, acked, remedy, acked, end, acked)
+		end, acked, remedy, acked, end, acked), lostRecords(end, acked))
 }
 
 // short implements local.Options.Short. Durable records may have been acknowledged, by this process
@@ -126,7 +127,8 @@ func (s *state) short(o *opening, end, durable tiers.Offset) error {
 	if bucket.err != nil {
 		return bucket.err
 	}
-	if end = max(end, tail.End, s.id.LogStart); end >= o.deps.Acknowledged || o.deps.AcceptLoss {
+	end = max(end, tail.End, s.id.LogStart)
+	if end >= o.deps.Acknowledged || o.deps.accepts(lostRecords(end, o.deps.Acknowledged)) {
 		return nil
 	}
 	return s.lost(end, o.deps.Acknowledged)

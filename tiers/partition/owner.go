@@ -207,6 +207,8 @@ type Deps struct {
 	// continues at this offset.
 	Acknowledged tiers.Offset
 	AcceptLoss   bool
+	// AcceptOnly, unless it is nil, limits what Open gives up with AcceptLoss. Open fails for any other loss.
+	AcceptOnly *ShownLosses
 	// DurableEnd is the View.DurableEnd of that owner, or 0. The records below it may have been committed without
 	// its knowledge, so a log that lacks some must leave the ISR, unless it is the last one there.
 	DurableEnd tiers.Offset

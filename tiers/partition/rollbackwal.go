@@ -135,12 +135,13 @@ func (j compareJob) gather(ctx context.Context, d Deps, own localTail, askDisks 
 		}
 	}
 	moved := j.ahead && status.End > j.walEnd
+	accepted := d.accepts(lostAnywhere(ofProof)) && j.id.Leads()
 	evidence := plan.LateLog{
 		Empty: r.bucket.at == tiers.NoOffset, Restored: moved && r.bucket.common >= j.walEnd,
 		Evicted: own.files.Start() == own.logEnd, Unreadable: r.bucket.unreadable,
 		Bucket: r.bucket.found, Unread: r.err != nil, Lost: r.bucket.loss != noLoss, Unanswered: true,
 		Certain: j.certain, Ahead: own.logEnd > status.End && !moved, Leads: j.id.Leads(),
-		Forced: d.recovering() || d.AcceptLoss && j.id.Leads() || r.bucket.loss == gapInWAL && !j.certain,
+		Forced: d.recovering() || accepted || r.bucket.loss == gapInWAL && !j.certain,
 	}
 	if evidence.Evicted && !j.certain && !evidence.Ahead && tail.offsets.From < own.logEnd && r.err == nil {
 		own.opening.outside(func() { evidence.Replaceable, r.err = j.replaceable(ctx, d.Cache, own) })
@@ -293,8 +294,11 @@ func (s *state) compareObjectFirstPart(o opening) error {
 	if s.continued.Ahead && r.bucket.common >= s.continued.WALEnd {
 		return s.endAhead(false) // noteIfAhead then compares the log with the new end
 	}
-	if s.id.Leads() && r.verdict != plan.AwaitRecover { // passLostCommits has the advice for that
-		return r.obstacle()
+	switch {
+	case !s.id.Leads() || r.verdict == plan.AwaitRecover: // passLostCommits has the advice for that
+		return nil
+	case r.verdict == plan.AwaitOffline || errors.Is(r.err, errUnanchored):
+		return refuse(r.obstacle(), lostAnywhere(ofProof))
 	}
-	return nil
+	return r.obstacle()
 }

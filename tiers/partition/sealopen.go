@@ -211,20 +211,31 @@ func (s *state) yieldToReplica(o opening, keep bool) error {
 // planRebuild finds the offset at which the WAL continues the local log. It changes nothing.
 func (s *state) planRebuild(o opening, keep bool) (rebuildDone, error) {
 	r := rebuildDone{rebuildJob: s.newRebuildJob(tiers.NoOffset)}
-	r.AcceptLoss = o.deps.AcceptLoss && s.id.Leads()
+	start := r.Tiers.WALStart()
+	anchor := loss{ofAnchor, local.Range{From: start - 1, To: start}}
+	r.AcceptLoss = o.deps.accepts(anchor) && s.id.Leads()
 	if keep {
 		r.LogEnd = s.local.LogEnd()
 	}
 	o.outside(func() { r.err = r.Prepare(o.ctx, o.deps.Cache) })
-	if missing, ok := errors.AsType[*seal.MissingError](r.err); ok {
-		if ranges := replication.Missing(s.bucketTiers(), s.onDisk(), keep); len(ranges) > 0 {
-			missing.Ranges = ranges
-		}
-		if start := r.Tiers.WALStart(); s.local.LogEnd() < start { // a replica with a longer log can take over
-			return r, &seal.LostSegmentError{WALStart: start, Err: r.err}
-		}
+	if _, lost := errors.AsType[*seal.LostSegmentError](r.err); lost {
+		return r, refuse(r.err, anchor)
 	}
-	return r, r.err
+	missing, ok := errors.AsType[*seal.MissingError](r.err)
+	if !ok {
+		return r, r.err
+	}
+	if ranges := replication.Missing(s.bucketTiers(), s.onDisk(), keep); len(ranges) > 0 {
+		missing.Ranges = ranges
+	}
+	var losses []loss
+	for _, gap := range missing.Ranges {
+		losses = append(losses, lostRecords(gap.From, gap.End))
+	}
+	if s.local.LogEnd() < start { // a replica with a longer log can take over
+		return r, refuse(&seal.LostSegmentError{WALStart: start, Err: r.err}, losses...)
+	}
+	return r, refuse(r.err, losses...)
 }
 
 // rebuildNow brings the local log to an offset at which the WAL continues it.

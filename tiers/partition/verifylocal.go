@@ -104,8 +104,8 @@ func (s *state) hidesRemote(d Deps, l tiers.Lineage, first tiers.Offset) (bool, 
 		case plan.WronglyExcluded:
 			return true, nil
 		case plan.MaybeDiscarded:
-			if !d.AcceptLoss {
-				return false, s.undecidedExclusion(d, at)
+			if excluded := lostAnywhere(ofExcludedUploads); !d.accepts(excluded) {
+				return false, refuse(s.undecidedExclusion(d, at), excluded)
 			}
 		case plan.RightlyExcluded:
 		}
