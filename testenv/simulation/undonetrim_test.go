@@ -5,45 +5,172 @@ package simulation
 import (
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// The second epoch begins after the restored bucket's records and before the trim. Only b still has those offsets.
+// forgetTrims leaves stopped nodes as a trim by 0.6.0 does, without the epochs below their log start.
+func (w *world) forgetTrims(machines ...*machine) {
+	for _, m := range machines {
+		w.must(m.currentDisk().Remove(m.glob("*-0/h1/integrity-checkpoint")[0]))
+	}
+}
+
+// trimAfterAnElection trims offsets [0,3), of which the returned stores have only the first. The second epoch begins at
+// offset 2. Only b keeps the segment with those offsets.
+func (w *world) trimAfterAnElection(a, b *machine) (p *partition, older stores) {
+	p = w.createOld(settings{}, a, b)
+	older = w.stores().clone()
+	w.produce(p, "first epoch")
+	w.elect(p, b)
+	w.elect(p, a)
+	w.produce(p, "second epoch")
+	a.upload(p)
+	w.produce(p, "kept")
+	checked(w.awaitLeader(p).DeleteRecords(w.ctx, 3))(w)
+	w.awaitEqual("the trim of b", func() any { return b.localStart(p) }, tiers.Offset(3))
+	return p, older
+}
+
+// wantFromEachLeader elects the replicas in turn, and requires each to serve the records without any damage.
+func (w *world) wantFromEachLeader(p *partition, leaders []*machine, runs ...[]string) {
+	for _, leader := range leaders {
+		w.elect(p, leader)
+		w.retry("the repair", func() error {
+			_, err := w.awaitLeader(p).Verify(w.ctx, 0, true)
+			return expecting(len(w.awaitLeader(p).Damage()) == 0, w.awaitLeader(p).Damage(), err)
+		})
+		w.wantRecords(p, runs...)
+	}
+}
+
 func TestUndoneTrimReturnsTheRecordsOfEveryEpoch(t *testing.T) {
 	for _, recovers := range []bool{true, false} {
-		t.Run(fmt.Sprint("recover ", recovers), func(t *testing.T) {
-			directed(t, func(w *world, a, b, _ *machine) {
-				p := w.createOld(settings{}, a, b)
+		for name, forgetful := range map[string][]int{"none": nil, "leader": {0}, "follower": {1}, "both": {0, 1}} {
+			t.Run(fmt.Sprintf("recover %t, forgetful %s", recovers, name), func(t *testing.T) {
+				directed(t, func(w *world, a, b, _ *machine) {
+					p, older := w.trimAfterAnElection(a, b)
+					w.restoreSharedStores(older)
+					for _, i := range forgetful {
+						w.forgetTrims(w.machines[i])
+					}
+					if !recovers {
+						w.startInTurn(0, 1, 2)
+						w.awaitLeader(p)
+						w.stopNodes(w.machines...)
+					}
+					w.recoverAndStartAll(a)
+					w.wantFromEachLeader(p, []*machine{a, b, a}, atOffsets(0, "old", "first epoch", "second epoch", "kept"))
+				})
+			})
+		}
+	}
+}
+
+// Only the follower has dropped the segment with the trimmed records, so it must take their epochs from its leader.
+func TestFollowerTakesTheEpochsOfAnUndoneTrimFromItsLeader(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p, older := w.trimAfterAnElection(b, a)
+		w.elect(p, a)
+		w.restoreSharedStores(older)
+		w.forgetTrims(a, b)
+		w.recoverAndStartAll(a)
+		w.equal(w.awaitLeader(p).Identity().Node, a.nodeID())
+		w.awaitInSync(p, a, b)
+		a.upload(p)
+		w.wantFromEachLeader(p, []*machine{b, a}, atOffsets(0, "old", "first epoch", "second epoch", "kept"))
+	})
+}
+
+// An election has discarded c's record at offset 1. Its replacement was trimmed, and only a's epochs showed that.
+func TestUndoneTrimRevivesNoDiscardedRecord(t *testing.T) {
+	for _, forgets := range []bool{false, true} {
+		t.Run(fmt.Sprint("forgets ", forgets), func(t *testing.T) {
+			directed(t, func(w *world, a, _, c *machine) {
+				p := w.createOld(settings{}, c, a)
 				older := w.stores().clone()
-				w.produce(p, "first epoch")
-				w.elect(p, b)
-				w.elect(p, a)
-				w.produce(p, "second epoch")
+				w.crashNodes(a)
+				checked(w.produceOn(c, p, acksLeader, "discarded"))(w)
+				w.failOver(p, a, c)
+				w.produce(p, "trimmed")
 				a.upload(p)
 				w.produce(p, "kept")
-				checked(w.awaitLeader(p).DeleteRecords(w.ctx, 3))(w)
-				w.awaitEqual("the trim of b", func() any { return b.localStart(p) }, tiers.Offset(3))
+				checked(w.awaitLeader(p).DeleteRecords(w.ctx, 2))(w)
 				w.restoreSharedStores(older)
+				want := "offsets [1,2) of t-0 are unreadable"
+				if forgets {
+					w.forgetTrims(a)
+					want = "nor the leader epochs of offsets [1,2), as after a rollback that has undone a trim; node 3 may"
+				}
+				w.recoverAndStartAll(a)
+				w.sleep(time.Minute)
+				w.must(containing(checked(a.conditions())(w), want))
+				w.require(c.stores("discarded") == forgets, "only the epochs or the operator may discard the record")
 
-				if recovers {
-					w.recoverAndStartAll(a)
-				} else {
-					w.startInTurn(0, 1, 2)
-					w.awaitLeader(p)
-					w.stopNodes(w.machines...)
-					w.recoverAndStartAll(a)
-				}
-				for _, leader := range []*machine{a, b, a} {
-					w.awaitInSync(p, a, b)
-					w.elect(p, leader)
-					w.retry("the repair", func() error {
-						_, err := w.awaitLeader(p).Verify(w.ctx, 0, true)
-						return expecting(len(w.awaitLeader(p).Damage()) == 0, w.awaitLeader(p).Damage(), err)
-					})
-					w.wantValues(p, "old", "first epoch", "second epoch", "kept")
-				}
+				w.must(a.admin().Reopen(w.ctx, "t", 0, true))
+				w.wantFromEachLeader(p, []*machine{a, c, a}, atOffsets(0, "old"), atOffsets(2, "kept"))
 			})
 		})
 	}
+}
+
+// The leader waits for b, the only replica that knows the epochs, unless the operator gives those offsets up.
+func TestUndoneTrimAwaitsAStoppedReplica(t *testing.T) {
+	for _, accepts := range []bool{false, true} {
+		t.Run(fmt.Sprint("accepts ", accepts), func(t *testing.T) {
+			directed(t, func(w *world, a, b, c *machine) {
+				p, older := w.trimAfterAnElection(a, b)
+				w.restoreSharedStores(older)
+				w.forgetTrims(a)
+				w.applyRecover(recoverOn(a, nil))
+				w.own.setLost(false)
+				w.startNodes(a, c)
+				w.retry("the election", func() error { return containing(a.electIn("t"), "node 2 may have records there") })
+				w.stopNodes(a) // a restart must not take the guess for knowledge
+				w.startInTurn(0)
+				w.must(containing(checked(a.conditions())(w), "nor the leader epochs of offsets [1,3)"))
+				if !accepts {
+					w.startInTurn(1)
+					w.must(a.admin().Reopen(w.ctx, "t", 0, false))
+					w.wantFromEachLeader(p, []*machine{a, b}, atOffsets(0, "old", "first epoch", "second epoch", "kept"))
+					return
+				}
+				w.must(a.admin().Reopen(w.ctx, "t", 0, true))
+				w.acceptDamage(p)
+				w.startNodes(b)
+				w.wantFromEachLeader(p, []*machine{b, a, b}, atOffsets(0, "old"), atOffsets(3, "kept"))
+				w.require(b.stores("first epoch"), "the records were not set aside")
+			})
+		})
+	}
+}
+
+// The bucket has lost the evicted records that followed the trim. The checkpoint still has their epochs.
+func TestUndoneTrimKeepsTheEpochsOfLaterRecords(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p := w.createOld(settings{}, a, b)
+		older := w.stores().clone()
+		w.produce(p, "first epoch")
+		w.awaitCopies("first epoch", b)
+		w.stopNodes(b)
+		w.awaitInSync(p, a)
+		w.stopNodes(a)
+		w.startNodes(a)
+		w.produce(p, "second epoch")
+		a.upload(p)
+		checked(w.awaitLeader(p).DeleteRecords(w.ctx, 1))(w)
+		a.evictAll(p)
+		w.must(a.configure(p, settings{"local.retention.bytes": "-2"}))
+		w.produce(p, "last")
+		w.require(!a.stores("first epoch"), "the segment was not evicted")
+		w.restoreSharedStores(older)
+		w.forgetTrims(a)
+		w.recoverAndStartAll(a)
+		w.sleep(time.Minute)
+		checked(w.awaitLeader(p).Verify(w.ctx, 0, true))(w)
+		w.must(containing(checked(a.conditions())(w), "offsets [2,3) of t-0 are unreadable"))
+		w.acceptDamage(p)
+		w.wantRecords(p, atOffsets(0, "old", "first epoch"), atOffsets(3, "last"))
+	})
 }

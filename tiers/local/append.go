@@ -233,14 +233,15 @@ func (l *Log) applyBatches(data []byte, hs []batch.Header, markers map[int]marke
 
 // setLineage writes the leader epoch checkpoint and then updates the lineage in memory.
 func (l *Log) setLineage(lineage tiers.Lineage) error {
-	if l.checkpointExtends(lineage) {
+	known := l.withoutGuess(lineage)
+	if l.checkpointExtends(known) {
 		l.lineage = lineage
 		return nil
 	}
 	l.o.Disk.epochWrites.Lock()
 	defer l.o.Disk.epochWrites.Unlock()
 	name := path.Join(l.dir, epochFile)
-	if err := fsys.WriteFileAtomic(l.o.FS, name, encodeEpochs(lineage), filePerm); err != nil {
+	if err := fsys.WriteFileAtomic(l.o.FS, name, encodeEpochs(known), filePerm); err != nil {
 		return tiers.E(tiers.StorageFailed, "write", name, "%w", err)
 	}
 	l.lineage, l.recorded = lineage, nil

@@ -16,7 +16,7 @@ func (l *Log) recordEvicted(start tiers.Offset) {
 	l.times = l.currentTimes()
 	next := l.integrity
 	next.Evicted, next.EvictedEnd, next.Times = "", 0, l.times
-	if epochs := l.lineage.TruncateEnd(start); start > l.LogStart() && len(epochs) > 0 {
+	if epochs := l.withoutGuess(l.lineage).TruncateEnd(start); start > l.LogStart() && len(epochs) > 0 {
 		next.Evicted, next.EvictedEnd = string(encodeEpochs(epochs)), start
 	}
 	if next.Evicted == l.integrity.Evicted && next.EvictedEnd == l.integrity.EvictedEnd && l.times == l.integrity.Times {

@@ -42,9 +42,10 @@ type Options struct {
 	// changing anything, if the leader epoch checkpoint is corrupt, missing or incomplete, and
 	// fails if it fails. A nil function or empty result means unknown.
 	Earlier func(first tiers.Offset) (tiers.Lineage, error)
-	// EarlierThan takes the place of Earlier if it is set. It also gets the leader epoch of the first local
-	// batch, or NoEpoch if that is unknown, which tells this log's history from others.
-	EarlierThan func(first tiers.Offset, epoch tiers.LeaderEpoch) (tiers.Lineage, error)
+	// EarlierThan takes the place of Earlier if it is set. It gets the first offset whose leader epoch the log knows,
+	// and that epoch, which tells this log's history from others. If it knows none, these are the first local offset
+	// and NoEpoch. A result that is guessed is not stored until Log.SettleEpochs.
+	EarlierThan func(first tiers.Offset, epoch tiers.LeaderEpoch) (_ tiers.Lineage, guessed bool, _ error)
 	// Hides reports whether a lineage contradicts the remote records below first, the first local
 	// offset. Open then replaces the lineage using Earlier. Hides may be nil.
 	Hides func(l tiers.Lineage, first tiers.Offset) bool
@@ -158,7 +159,8 @@ type Log struct {
 	sampled   bool // Disk samples the log for its checkpoints
 	closed    bool
 
-	recorded tiers.Lineage // Recovery.Recorded, while the checkpoint has it in place of lineage
+	recorded     tiers.Lineage // Recovery.Recorded, while the checkpoint has it in place of lineage
+	guessedBelow tiers.Offset  // the checkpoints omit the lineage below it
 
 	exposed tiers.Offset // the log end at the last call of Expose
 

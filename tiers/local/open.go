@@ -302,11 +302,21 @@ func (p *opening) readLineage(first tiers.Offset) error {
 		}
 	}
 	p.ends, p.onDisk, p.decided, p.began = lineage, b, derr == nil, tiers.NoOffset
-	if derr != nil || !p.reaches(lineage, first) || p.o.Hides != nil && p.o.Hides(lineage, first) {
+	whole := p.reaches(lineage, first)
+	// A checkpoint that begins after a fallen log start is still the only evidence about the evicted offsets in it.
+	partial := !whole && p.o.EarlierThan != nil && len(lineage) > 0 && lineage[0].Start <= first
+	switch {
+	case derr != nil || !whole && !partial || p.o.Hides != nil && p.o.Hides(lineage, first):
 		if p.earlier, err = p.evictedLineage(first); err != nil {
 			return err
 		}
 		p.decided = p.decided && len(p.earlier) == 0
+	case partial:
+		earlier, err := p.askEarlier(lineage[0])
+		if err != nil {
+			return err
+		}
+		p.ends = joinEpochs(earlier, lineage)
 	}
 	if p.saved.start != tiers.NoOffset && len(lineage) > 0 && lineage[0].Start > max(first, p.saved.start) {
 		p.decided = false // it lacks the epochs of the first batches
@@ -335,14 +345,14 @@ func (p *opening) reaches(l tiers.Lineage, first tiers.Offset) bool {
 func (p *opening) evictedLineage(first tiers.Offset) (known tiers.Lineage, err error) {
 	switch {
 	case p.o.EarlierThan != nil:
-		var epoch tiers.LeaderEpoch
-		if epoch, err = p.firstEpoch(first); err != nil {
+		var at tiers.EpochStart
+		if at, err = p.firstBatch(first); err != nil {
 			return nil, err
 		}
-		if epoch != tiers.NoEpoch { // no checksum covers it, whereas an outdated checkpoint only has too low an epoch
-			epoch = max(epoch, p.ends.EpochFor(first))
+		if at.Epoch != tiers.NoEpoch { // no checksum covers it, whereas an outdated checkpoint only has too low an epoch
+			at.Epoch = max(at.Epoch, p.ends.EpochFor(first))
 		}
-		known, err = p.o.EarlierThan(first, epoch)
+		known, err = p.askEarlier(at)
 	case p.o.Earlier != nil:
 		known, err = p.o.Earlier(first)
 	}
@@ -352,22 +362,23 @@ func (p *opening) evictedLineage(first tiers.Offset) (known tiers.Lineage, err e
 	return known.TruncateEnd(first), err
 }
 
-// firstEpoch returns the leader epoch of the first batch of a segment, or NoEpoch if it has no valid one.
-func (f logDir) firstEpoch(base tiers.Offset) (_ tiers.LeaderEpoch, err error) {
+// firstBatch returns the leader epoch and offset of a segment's first batch, or NoEpoch and base if that is invalid.
+func (f logDir) firstBatch(base tiers.Offset) (_ tiers.EpochStart, err error) {
+	none := tiers.EpochStart{Epoch: tiers.NoEpoch, Start: base}
 	file, err := f.fs.OpenFile(path.Join(f.dir, fileName(base, logSuffix)), openRead, 0)
 	if err != nil {
-		return tiers.NoEpoch, err
+		return none, err
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
 	var header [batch.HeaderSize]byte
 	n, err := file.ReadAt(header[:], 0)
 	if err != nil && !errors.Is(err, io.EOF) {
-		return tiers.NoEpoch, err
+		return none, err
 	}
 	if h, invalid := batch.Parse(header[:n]); invalid == nil && h.Magic == 2 && h.BaseOffset >= base {
-		return max(h.LeaderEpoch, tiers.NoEpoch), nil
+		return tiers.EpochStart{Epoch: max(h.LeaderEpoch, tiers.NoEpoch), Start: h.BaseOffset}, nil
 	}
-	return tiers.NoEpoch, nil
+	return none, nil
 }
 
 // repairLineage rebuilds the lineage below from if the checkpoint lacks it, using the batches and,
@@ -399,7 +410,7 @@ func (p *opening) finish(start tiers.Offset) error {
 	if p.o.KeepEpochs && last.Epoch > p.lineage.Last() && slices.Contains(was, last) {
 		p.lineage = p.lineage.Assign(last.Epoch, last.Start)
 	}
-	if b := encodeEpochs(p.lineage); string(b) != string(p.onDisk) {
+	if b := encodeEpochs(p.withoutGuess(p.lineage)); string(b) != string(p.onDisk) {
 		if err := p.setLineage(p.lineage); err != nil {
 			return err
 		}

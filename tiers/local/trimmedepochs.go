@@ -1,8 +1,8 @@
 package local
 
 // A rollback of the control database can lower the log start again. The leader epoch checkpoint then lacks the epochs
-// of the offsets that return, and the restored bucket may lack them too. A guess would reject the other replicas'
-// copies of those records, or accept discarded ones, so the integrity checkpoint keeps the epochs.
+// of the offsets that return, and the restored bucket may lack them too. Without those epochs, no copy of the records
+// can be told from a discarded one, so the integrity checkpoint keeps them.
 
 import (
 	"errors"
@@ -32,18 +32,23 @@ func (t trimmedEpochs) before(l tiers.Lineage, start tiers.Offset) tiers.Lineage
 	if len(l) > 0 && l[0].Epoch < joined.Last() { // they are from another history
 		return l
 	}
-	for _, e := range l {
-		joined = joined.Assign(e.Epoch, e.Start)
+	return joinEpochs(joined, l)
+}
+
+// joinEpochs continues a lineage with a later one, which prevails where they overlap.
+func joinEpochs(earlier, later tiers.Lineage) tiers.Lineage {
+	for _, e := range later {
+		earlier = earlier.Assign(e.Epoch, e.Start)
 	}
-	return joined
+	return earlier
 }
 
 // recordTrimmed precedes a rise of the log start. A full disk must still trim, so a failure is only logged.
 func (l *Log) recordTrimmed(start tiers.Offset) {
-	epochs := l.integrity.Trimmed.before(l.lineage, l.LogStart()).TruncateEnd(start)
+	epochs := l.integrity.Trimmed.before(l.withoutGuess(l.lineage), l.LogStart()).TruncateEnd(start)
 	next := l.integrity
 	next.Trimmed = trimmedEpochs{string(encodeEpochs(epochs[max(len(epochs)-maxTrimmedEpochs, 0):])), start}
-	if err := l.writeState(integrityFile, next); err != nil {
+	if err := l.o.Disk.ForDeletion(func() error { return l.writeState(integrityFile, next) }); err != nil {
 		l.o.Log.Warn("failed to record the leader epochs below the log start offset", "err", err)
 		return
 	}

@@ -213,6 +213,7 @@ func (l *Log) begin(st Start) error {
 	if err := fsys.WriteFileAtomic(l.o.FS, l.snapshotPath(st.At), prods.snapshot(), filePerm); err != nil {
 		return err
 	}
+	l.guessedBelow = 0
 	if err := l.setLineage(st.Lineage); err != nil {
 		return err
 	}

@@ -113,6 +113,9 @@ func (s *state) dropAcceptedLosses(o opening) error {
 	if err != nil {
 		return tiers.E(tiers.Other, "open", s.place, "read the accepted losses: %w", err)
 	}
+	if err := s.yieldEpochs(losses); err != nil {
+		return err
+	}
 	var ranges, kept []local.Range
 	for _, loss := range losses {
 		for _, own := range upload.SplitGap(s.local.Lineage(), loss.Offsets.From, min(loss.Offsets.To, s.local.LogEnd())) {

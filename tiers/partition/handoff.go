@@ -151,6 +151,9 @@ func (s *state) onHandoff(h successor) {
 func (s *state) reconcile(o opening) error {
 	s.damage.Load(o.ctx, s.local, s.index(), !s.id.alone()) // Incomplete needs a scan of what recovery has found
 	s.loadExcisions()
+	if err := s.settleEpochs(o); err != nil {
+		return err
+	}
 	if err := s.dropAcceptedLosses(o); err != nil {
 		return err
 	}

@@ -206,16 +206,17 @@ func (s *state) openLocal(o *opening) error {
 		setAside = nil
 	}
 	var rejected error
-	log, found, err := local.Open(local.Options{
+	options := local.Options{
 		FS: o.deps.FS, Dir: o.deps.Dir, ID: s.id.ID, Name: s.id.Name, Gen: s.id.Gen, Config: s.config.Local,
 		Disk: o.deps.Disk, Empty: start, Now: s.now, Log: s.log, OnlyCopyBelow: onlyCopy,
 		KeepEpochs: !s.id.alone() && !s.sealed(), SetAside: setAside, FirstEpoch: s.id.FirstEpoch,
 
-		EarlierThan: func(first tiers.Offset, epoch tiers.LeaderEpoch) (tiers.Lineage, error) {
+		EarlierThan: func(first tiers.Offset, epoch tiers.LeaderEpoch) (tiers.Lineage, bool, error) {
 			if rejected != nil { // by Hides, so the checkpoint must not be replaced
-				return nil, rejected
+				return nil, false, rejected
 			}
-			return s.earlier(*o, first, epoch)
+			earlier, err := s.earlier(*o, tiers.EpochStart{Epoch: epoch, Start: first})
+			return earlier.lineage, earlier.guessed, err
 		},
 		RepeatedPurge: func() (bool, error) {
 			if o.deps.RepeatedPurge == nil {
@@ -235,7 +236,14 @@ func (s *state) openLocal(o *opening) error {
 			rejected = s.short(o, end, durable)
 			return true, rejected // checkAcknowledged ensures that the log reaches the durable offset
 		},
-	})
+	}
+	if s.sealed() { // the seal has all epochs
+		options.EarlierThan = nil
+		options.Earlier = func(first tiers.Offset) (tiers.Lineage, error) {
+			return s.id.Seal.FullLineage().Slice(s.id.LogStart, first), nil
+		}
+	}
+	log, found, err := local.Open(options)
 	if rejected != nil {
 		return rejected
 	}
@@ -289,29 +297,6 @@ func (s *state) startFromRemote(o opening, start local.Start) (local.Start, erro
 	}
 	s.log.Info("local log is empty; starting it at the end offset of the segments in the bucket", "log_start", start.LogStart, "log_end", tail.End)
 	return replication.StartAfter(resume, tail, meta), nil
-}
-
-// earlier implements local.Options.EarlierThan. The lineage is empty if no remote segment precedes first.
-func (s *state) earlier(o opening, first tiers.Offset, epoch tiers.LeaderEpoch) (tiers.Lineage, error) {
-	if s.sealed() {
-		return s.id.Seal.FullLineage().Slice(s.id.LogStart, first), nil
-	}
-	if _, evicted := plan.NewestSegment(s.index(), first); !evicted || s.catalog.Invalid() != nil {
-		return nil, s.catalog.Invalid()
-	}
-	bucket := s.uploads(o)
-	source, ok := bucket.Preceding(first, epoch)
-	if !ok || bucket.err != nil {
-		return nil, bucket.err
-	}
-	meta, err := s.tailMeta(o, source, "the leader epochs needed to read remote segments are missing locally")
-	if err != nil {
-		return nil, err
-	}
-	if _, end, ok := meta.Lineage.EndFor(epoch, first); ok { // the segment's log has continued differently
-		return meta.Lineage.TruncateEnd(end), nil
-	}
-	return meta.Lineage, nil
 }
 
 // known implements local.Options.Known. It returns the control database's log start offset, and the

@@ -59,11 +59,15 @@ func (o *Owner) ReadDisk(ctx context.Context, want local.Range) (DiskPage, error
 	if v.log.Err != nil {
 		return DiskPage{}, v.log.Err
 	}
+	var epochs *repair.Epochs
+	if want.From == want.To { // even from a log that awaits proof, which only an open leader can give
+		epochs = &repair.Epochs{Lineage: v.log.LocalLineage.TruncateStart(v.guessedBelow), End: v.LocalLogEnd}
+	}
 	if withheld, err := o.withheld(v); withheld {
-		return DiskPage{Withheld: v.LocalLogStart < v.LocalLogEnd}, err
+		return DiskPage{Withheld: v.LocalLogStart < v.LocalLogEnd, Epochs: epochs}, err
 	}
 	page, err := repair.Disk(&v.log)(ctx, want)
-	page.Doubt = doubtAbout(v.late)
+	page.Doubt, page.Epochs = doubtAbout(v.late), epochs
 	if page.Doubt == repair.Uncompared && v.certain { // release 0.6.0 ignores the doubt
 		page.Records = nil
 	}

@@ -55,6 +55,8 @@ type View struct {
 	late        plan.LateVerdict
 	certain     bool // see state.certainRollback
 	lag         Lag
+
+	guessedBelow tiers.Offset // see local.Log.GuessedBelow
 }
 
 // CopyTrouble describes ongoing upload failures. It is absent from a View while uploads succeed
@@ -116,6 +118,7 @@ func (s *state) onView() *View {
 		v.Watermarks, v.LocalLogEnd, v.blank = log.Watermarks, log.LocalLogEnd, s.blank
 		v.doubt, v.followed, v.lastBatch = s.doubt, s.continued.Followed, s.lastBatch
 		v.awaitsProof, v.ledUnproven = s.awaitsProof(), s.continued.LedUnproven
+		v.guessedBelow = s.local.GuessedBelow()
 		v.late, v.certain, v.givenUp = s.comparer.standing(), s.certainRollback(), s.givenUp
 		v.excisions, v.electable, v.recopying = s.excisions.excisionLevels, s.isr.Electable(), s.recopying(v.LogStart)
 		v.cannotLead = s.comparer.pending() || s.continued.Ahead && s.sealed()
@@ -185,7 +188,7 @@ func (v *View) same(w *View) bool {
 	return v.Watermarks == w.Watermarks && v.log.Tokens == w.log.Tokens && v.History == w.History && v.Epoch == w.Epoch && errors.Is(v.Err, w.Err) &&
 		v.LocalLogEnd == w.LocalLogEnd && v.DurableEnd == w.DurableEnd && v.WAL == w.WAL && v.excisions == w.excisions &&
 		v.recopying == w.recopying && v.doubt == w.doubt && v.followed == w.followed && v.late == w.late &&
-		v.awaitsProof == w.awaitsProof && v.rescuing == w.rescuing &&
+		v.awaitsProof == w.awaitsProof && v.rescuing == w.rescuing && v.guessedBelow == w.guessedBelow &&
 		v.lastBatch == w.lastBatch && v.cannotLead == w.cannotLead && slices.Equal(v.electable, w.electable) &&
 		errors.Is(v.CompactionErr, w.CompactionErr) && v.PolicyDue.Equal(w.PolicyDue) &&
 		v.log.Files == w.log.Files && v.Copying == w.Copying && v.Held == w.Held && v.Gone == w.Gone && v.Hold == w.Hold && v.InSync == w.InSync && v.log.Tiered == w.log.Tiered && v.blank == w.blank && v.lag == w.lag && v.log.Index == w.log.Index &&

@@ -34,6 +34,14 @@ type Page struct {
 	Offline bool         `json:"-"` // the page is empty because the replica's node or log is offline
 	// Withheld means that the page is empty although the replica's node runs, and its disk may have the records.
 	Withheld bool `json:",omitempty"`
+
+	Epochs *Epochs `json:",omitempty"` // for an empty range, from a replica whose log is open
+}
+
+// Epochs is the lineage of a replica's log, from the first offset whose leader epoch it knows.
+type Epochs struct {
+	Lineage tiers.Lineage
+	End     tiers.Offset
 }
 
 // Doubt qualifies a page from a disk that may be from before a rollback.
