@@ -115,6 +115,25 @@ func TestUndoneTrimRevivesNoDiscardedRecord(t *testing.T) {
 	}
 }
 
+// The trim ends where c's log does, so the leader cannot tell c that its last record was discarded.
+func TestUndoneTrimRevivesNothingThatHidADivergence(t *testing.T) {
+	directed(t, func(w *world, a, _, c *machine) {
+		p := w.createOld(settings{}, c, a)
+		older := w.stores().clone()
+		w.crashNodes(a)
+		checked(w.produceOn(c, p, acksLeader, "discarded"))(w)
+		w.failOver(p, a, c)
+		w.produce(p, "trimmed")
+		w.produce(p, "kept")
+		checked(w.awaitLeader(p).DeleteRecords(w.ctx, 2))(w)
+		w.startNodes(c)
+		w.awaitInSync(p, a, c)
+		w.restoreSharedStores(older)
+		w.recoverAndStartAll(a)
+		w.wantFromEachLeader(p, []*machine{c, a}, atOffsets(0, "old", "trimmed", "kept"))
+	})
+}
+
 // The leader waits for b, the only replica that knows the epochs, unless the operator gives those offsets up.
 func TestUndoneTrimAwaitsAStoppedReplica(t *testing.T) {
 	for _, accepts := range []bool{false, true} {

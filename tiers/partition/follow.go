@@ -111,6 +111,10 @@ func (s *state) onFollow(sent Position, f Followed, hs []batch.Header) error {
 		return nil
 	}
 	s.lastBatch = ""
+	if s.endsUnverifiedAt(f.LogStart) {
+		s.blank = true
+		return nil
+	}
 	s.leaderHighWatermark = max(s.leaderHighWatermark, f.HighWatermark) // a full disk needs it for eviction
 	if len(hs) > 0 {
 		if first := hs[0].BaseOffset; first < sent.Next { // the leader's log starts inside this batch
@@ -129,6 +133,14 @@ func (s *state) onFollow(sent Position, f Followed, hs []batch.Header) error {
 		}
 	}
 	return s.onLeaderStart(f.LogStart)
+}
+
+// endsUnverifiedAt reports whether a log ends at its leader's log start, and may have diverged before it (T12). The
+// leader has no epochs there, so it accepts any. Discarded records would then remain in the follower's producer state,
+// and in its first segment, from which a rollback of the log start would serve them.
+func (s *state) endsUnverifiedAt(leaderStart tiers.Offset) bool {
+	end := s.local.LogEnd()
+	return end == leaderStart && s.local.LogStart() < end && s.matched < end && !s.id.inSync() && !s.sealed()
 }
 
 // appendFollowed appends the leader's batches and rolls segments by the leader's rules, because

@@ -151,9 +151,6 @@ func (s *state) onHandoff(h successor) {
 func (s *state) reconcile(o opening) error {
 	s.damage.Load(o.ctx, s.local, s.index(), !s.id.alone()) // Incomplete needs a scan of what recovery has found
 	s.loadExcisions()
-	if err := s.settleEpochs(o); err != nil {
-		return err
-	}
 	if err := s.dropAcceptedLosses(o); err != nil {
 		return err
 	}
@@ -163,6 +160,9 @@ func (s *state) reconcile(o opening) error {
 	}
 	if s.sealed() {
 		s.timestamps.trustFrom(s.id.Seal.Offset)
+		if err := s.extendEpochs(s.id.Seal.FullLineage()); err != nil { // the switch has overtaken a follower's guess
+			return err
+		}
 		return s.openSealed(o)
 	}
 	uncompared, err := s.uncomparedRollback(o)

@@ -97,7 +97,9 @@ func (s *state) checkAcknowledged(o opening) error {
 	if err := s.giveUpTail(o, acked); err != nil {
 		return tiers.E(cmp.Or(tiers.KindOf(err), tiers.StorageFailed), "open", s.place, "skip to offset %d: %w", acked, err)
 	}
-	if resumes, missing := s.hole(s.authority().Start); missing { // no records precede the gap
+	// The log starts after a gap that no records precede. An earlier hole is another loss, which a replica may repair.
+	start := s.authority().Start
+	if resumes, missing := s.hole(start); missing && (start >= end || s.id.alone()) {
 		return s.raiseTo(resumes)
 	}
 	return nil
@@ -360,6 +362,9 @@ func (s *state) checkCovered(truth remoteindex.Truth) error {
 // the new leader epoch. uncompared is the result of uncomparedRollback.
 func (s *state) lead(o opening, uncompared bool) error {
 	if err := s.catchUp(o); err != nil {
+		return err
+	}
+	if err := s.settleEpochs(o, uncompared); err != nil {
 		return err
 	}
 	if s.damagedUpload.End > o.deps.LostUpload.End {

@@ -73,7 +73,7 @@ type state struct {
 	// Followers only.
 	leaderHighWatermark tiers.Offset
 	matched             tiers.Offset // the leader is known to have the same records below it, as durably as required
-	blank               bool         // the log is empty and must get its starting state from the leader
+	blank               bool         // the log has none of the leader's records, and must get its starting state from it
 	doubt               doubt
 	lastBatch           string // see Position.LastBatch
 	silentAnswers       int    // see maxSilentAnswers

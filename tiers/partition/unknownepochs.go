@@ -58,18 +58,27 @@ func (s *state) uploadedBefore(o opening, first tiers.EpochStart) (_ tiers.Linea
 	return meta.Lineage, source.End, nil
 }
 
-// settleEpochs replaces the guess of a log that is about to lead, or whose partition has been sealed meanwhile.
-func (s *state) settleEpochs(o opening) error {
-	known := s.local.Lineage().TruncateStart(s.local.GuessedBelow())
-	switch {
-	case s.local.GuessedBelow() == 0:
+// knownEpochs returns the lineage without its guessed part.
+func (s *state) knownEpochs() tiers.Lineage {
+	return s.local.Lineage().TruncateStart(s.local.GuessedBelow())
+}
+
+// extendEpochs ends any guess with what an authoritative lineage proves.
+func (s *state) extendEpochs(authority tiers.Lineage) error {
+	if s.local.GuessedBelow() == 0 {
 		return nil
-	case s.sealed():
-		return s.storeEpochs(s.local.Lineage(), plan.ExtendEpochs(known, s.id.Seal.FullLineage()))
-	case !s.id.Leads():
-		return nil
-	case len(known) == 0:
-		return s.storeEpochs(nil, nil)
+	}
+	return s.storeEpochs(s.local.Lineage(), plan.ExtendEpochs(s.knownEpochs(), authority))
+}
+
+// settleEpochs ends the guess of a log that is about to lead. uncompared is from uncomparedRollback.
+func (s *state) settleEpochs(o opening, uncompared bool) error {
+	known := s.knownEpochs()
+	if s.local.GuessedBelow() == 0 || len(known) == 0 {
+		return s.extendEpochs(nil)
+	}
+	if err := s.checkNotNewer(o, uncompared); err != nil { // its recovery must come before any loss is accepted
+		return err
 	}
 	nodes := o.deps.otherNodes(s.id)
 	answers, lineages := make([]*repair.Epochs, len(nodes)), make([]tiers.Lineage, len(nodes))
@@ -147,15 +156,15 @@ func (o *Owner) adoptEpochs(ctx context.Context, sent Position) error {
 	if err != nil {
 		return tiers.E(tiers.Other, op, o.place, "%w", err)
 	}
+	var leader tiers.Lineage
+	if page.Epochs != nil { // an earlier release sends none
+		leader = page.Epochs.Lineage
+	}
 	return o.try(ctx, op, func(s *state) error {
-		if closed := s.checkOpen(); closed != nil || s.local.GuessedBelow() == 0 || sent.tokens != s.tokens() {
+		if closed := s.checkOpen(); closed != nil || sent.tokens != s.tokens() {
 			return closed
 		}
-		known := s.local.Lineage().TruncateStart(s.local.GuessedBelow())
-		if page.Epochs != nil { // an earlier release sends none
-			known = plan.ExtendEpochs(known, page.Epochs.Lineage)
-		}
-		if err := s.storeEpochs(s.local.Lineage(), known); err != nil {
+		if err := s.extendEpochs(leader); err != nil {
 			return s.diskFailed("write checkpoint", err)
 		}
 		return nil
