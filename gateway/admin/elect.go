@@ -54,7 +54,7 @@ func (s *Server) electLeaders(w http.ResponseWriter, r *http.Request) error {
 		id := tiers.PartitionID{Topic: t.ID, Index: e.Partition}
 		tp := tiers.TopicPartition{Topic: t.Name, Partition: e.Partition}
 		if e.Elected = e.Elected && errs[id] == nil; e.Elected {
-			errs[id] = s.o.Broker.AwaitLeader(ctx, tp, t.Partitions[e.Partition].Epoch)
+			errs[id] = s.o.Broker.AwaitElected(ctx, tp, t.Partitions[e.Partition].Epoch)
 		}
 		e.Leader, e.Error = -1, message(errs[id])
 		if now, ok := s.o.Broker.Catalog().TopicByID(t.ID); ok && m.State().HasLeader(now.Partitions[id.Index]) {

@@ -29,7 +29,7 @@ func (b *Broker) acceptLoss(ctx context.Context, tp tiers.TopicPartition) (struc
 	switch id := s.identity; {
 	case b.leaderless(tp):
 		if err = b.o.Cluster.ElectUnclean(ctx, id.ID)[id.ID]; err == nil {
-			err = b.AwaitLeader(ctx, tp, id.Epoch)
+			err = b.AwaitElected(ctx, tp, id.Epoch)
 		}
 		return struct{}{}, err
 	case !id.Leads(): // a forwarded request can arrive before the news of an election
@@ -48,7 +48,7 @@ func (b *Broker) acceptLoss(ctx context.Context, tp tiers.TopicPartition) (struc
 		if skips {
 			err = b.skipUnreadable(ctx, tp, s.identity.Epoch)
 		}
-		announced := b.announceLosses(ctx, tp) // a pass that fails may have given up other ranges
+		announced := b.announceLosses(ctx, tp, s.identity.Epoch) // a pass that fails may have given up other ranges
 		err = cmp.Or(err, announced)
 	}
 	return struct{}{}, err

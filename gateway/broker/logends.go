@@ -114,7 +114,8 @@ func logEndOf(o *partition.Owner) cluster.LogEnd {
 		return cluster.LogEnd{State: cluster.LogOpening}
 	}
 	return cluster.LogEnd{
-		Epoch: v.Lineage.Last(), Offset: v.LogEnd, OnDisk: v.LocalLogEnd, State: cluster.LogOpen, Lineage: v.Lineage,
+		Epoch: v.Lineage.Last(), Offset: v.LogEnd, OnDisk: v.LocalLogEnd, State: cluster.LogOpen,
+		Lineage: v.KnownLineage(),
 	}
 }
 

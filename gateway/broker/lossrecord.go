@@ -110,9 +110,10 @@ func (r *lossRecord) expired(l acceptedloss.Loss) bool {
 	return p.Gen > l.Gen || p.Gen == l.Gen && p.LogStart >= l.End
 }
 
-// announceLosses copies an accepted loss to the bucket. In a cluster it also begins a new leader epoch, because
-// replicas drop such records when they take their roles. That reaches one that runs, but could not be asked for them.
-func (b *Broker) announceLosses(ctx context.Context, tp tiers.TopicPartition) error {
+// announceLosses copies the losses that were accepted from a leader epoch on to the bucket. In a cluster it also begins
+// a new epoch, because replicas drop such records when they take their roles. That reaches one that runs, but could not
+// be asked for them.
+func (b *Broker) announceLosses(ctx context.Context, tp tiers.TopicPartition, since tiers.LeaderEpoch) error {
 	s, err := b.host.slotOf(tp)
 	if err != nil || b.host.losses == nil {
 		return err
@@ -120,7 +121,7 @@ func (b *Broker) announceLosses(ctx context.Context, tp tiers.TopicPartition) er
 	id := s.identity
 	b.host.losses.outdate()
 	known, err := b.host.losses.read(ctx)
-	accepted := func(l acceptedloss.Loss) bool { return l.Of(id.ID, id.Gen) && l.Accepted == id.Epoch }
+	accepted := func(l acceptedloss.Loss) bool { return l.Of(id.ID, id.Gen) && l.Accepted >= since }
 	continued := func(c acceptedloss.Continuation) bool { return c.Epoch == id.Epoch }
 	recorded := slices.ContainsFunc(known.losses, accepted) ||
 		slices.ContainsFunc(known.continuations[historyOf(id)], continued)

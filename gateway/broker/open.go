@@ -193,6 +193,10 @@ func (h *host) tryOpen(s *slot) (requests []chan error, err error) {
 		}
 	}
 	owner, err := partition.Open(ctx, id, config, deps)
+	if errors.Is(err, partition.ErrLossAnnounced) {
+		s.epochUsed.Store(true)
+		err = cmp.Or(h.checkEpoch(s), err)
+	}
 	if errors.Is(err, partition.ErrIncomplete) { // the next attempt reads the in-sync replicas again
 		s.mu.Lock()
 		s.closedAt = h.o.Now()

@@ -77,6 +77,15 @@ func (b *Broker) reopenLocalReplica(ctx context.Context, r replicaRequest) (stru
 // maxElected limits the wait for a new leader to open its partition.
 const maxElected = 30 * time.Second
 
+// AwaitElected is AwaitLeader for the caller of an election. Its error says that the election itself has succeeded.
+func (b *Broker) AwaitElected(ctx context.Context, tp tiers.TopicPartition, after tiers.LeaderEpoch) error {
+	err := b.AwaitLeader(ctx, tp, after)
+	if tiers.KindOf(err) == tiers.StorageFailed {
+		return fmt.Errorf("node %d was elected, but cannot open its log: %w", b.row(tp).Leader, err)
+	}
+	return err
+}
+
 // AwaitLeader waits until a partition is served in a leader epoch after the given one. Otherwise it
 // returns the reason.
 func (b *Broker) AwaitLeader(ctx context.Context, tp tiers.TopicPartition, after tiers.LeaderEpoch) error {

@@ -136,9 +136,7 @@ func TestAcceptingALossSparesASecondOneOfAStoppedReplica(t *testing.T) {
 				w.must(a.configure(p, settings{"remote.log.copy.disable": "true"}))
 				w.stopNodes(a)
 				w.loseUpload(0, epoch)
-				for _, name := range a.glob(fmt.Sprintf("*-0/h1/%020d.*", 2)) {
-					w.must(a.currentDisk().Remove(name))
-				}
+				a.removeFiles(fmt.Sprintf("%020d.*", 2))
 				w.dropTail(a, "old")
 				w.startInTurn(0)
 				w.must(containing(checked(a.conditions())(w), "without offsets [2,3)"))
@@ -158,4 +156,27 @@ func TestAcceptingALossSparesASecondOneOfAStoppedReplica(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The leader has lost its first segment too, which the status has not shown.
+func TestAcceptingALossOfTheTailTrimsNoEarlierHole(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p := w.createOn("t", settings{"remote.storage.enable": "false", "min.insync.replicas": "1"}, a, b)
+		w.produce(p, "first")
+		w.must(w.awaitLeader(p).Roll(w.ctx))
+		w.produce(p, "second")
+		w.stopNodes(b)
+		w.awaitInSync(p, a)
+		w.produce(p, "tail")
+		w.stopNodes(a)
+		a.removeFiles(fmt.Sprintf("%020d.*", 0))
+		w.dropTail(a, "second")
+		w.startInTurn(0)
+		w.must(a.admin().Reopen(w.ctx, "t", 0, true))
+		w.must(containing(checked(a.conditions())(w), "offsets [0,1) of t-0 are unreadable"))
+
+		w.startInTurn(1)
+		checked(w.awaitLeader(p).Verify(w.ctx, 0, true))(w)
+		w.wantValues(p, "first", "second")
+	})
 }

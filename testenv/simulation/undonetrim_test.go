@@ -10,17 +10,27 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
+// removeFiles removes files of a stopped node's replica.
+func (m *machine) removeFiles(pattern string) {
+	names := m.glob("*-0/h1/" + pattern)
+	m.w.require(len(names) > 0, "%s has no file %s", m.name, pattern)
+	for _, name := range names {
+		m.w.must(m.currentDisk().Remove(name))
+	}
+}
+
 // forgetTrims leaves stopped nodes as a trim by 0.6.0 does, without the epochs below their log start.
 func (w *world) forgetTrims(machines ...*machine) {
 	for _, m := range machines {
-		w.must(m.currentDisk().Remove(m.glob("*-0/h1/integrity-checkpoint")[0]))
+		m.removeFiles("integrity-checkpoint")
 	}
 }
 
 // trimAfterAnElection trims offsets [0,3), of which the returned stores have only the first. The second epoch begins at
-// offset 2. Only b keeps the segment with those offsets.
-func (w *world) trimAfterAnElection(a, b *machine) (p *partition, older stores) {
-	p = w.createOld(settings{}, a, b)
+// offset 2. The first replica leads, and only the others keep the segment with those offsets.
+func (w *world) trimAfterAnElection(replicas ...*machine) (p *partition, older stores) {
+	a, b := replicas[0], replicas[1]
+	p = w.createOld(settings{}, replicas...)
 	older = w.stores().clone()
 	w.produce(p, "first epoch")
 	w.elect(p, b)
@@ -101,7 +111,7 @@ func TestUndoneTrimRevivesNoDiscardedRecord(t *testing.T) {
 				want := "offsets [1,2) of t-0 are unreadable"
 				if forgets {
 					w.forgetTrims(a)
-					want = "nor the leader epochs of offsets [1,2), as after a rollback that has undone a trim; node 3 may"
+					want = "nor the leader epochs of offsets [1,2); node 3 has uncommitted records there"
 				}
 				w.recoverAndStartAll(a)
 				w.sleep(time.Minute)
@@ -110,6 +120,7 @@ func TestUndoneTrimRevivesNoDiscardedRecord(t *testing.T) {
 
 				w.must(a.admin().Reopen(w.ctx, "t", 0, true))
 				w.wantFromEachLeader(p, []*machine{a, c, a}, atOffsets(0, "old"), atOffsets(2, "kept"))
+				w.require(c.stores("discarded") == forgets, "a record that nothing refutes must be set aside")
 			})
 		})
 	}
@@ -145,7 +156,9 @@ func TestUndoneTrimAwaitsAStoppedReplica(t *testing.T) {
 				w.applyRecover(recoverOn(a, nil))
 				w.own.setLost(false)
 				w.startNodes(a, c)
-				w.retry("the election", func() error { return containing(a.electIn("t"), "node 2 may have records there") })
+				w.retry("the election", func() error {
+					return containing(a.electIn("t"), "node 1 was elected, but", "node 2 may have them")
+				})
 				w.stopNodes(a) // a restart must not take the guess for knowledge
 				w.startInTurn(0)
 				w.must(containing(checked(a.conditions())(w), "nor the leader epochs of offsets [1,3)"))
@@ -156,7 +169,7 @@ func TestUndoneTrimAwaitsAStoppedReplica(t *testing.T) {
 					return
 				}
 				w.must(a.admin().Reopen(w.ctx, "t", 0, true))
-				w.acceptDamage(p)
+				w.equal(w.awaitLeader(p).Damage(), "[]")
 				w.startNodes(b)
 				w.wantFromEachLeader(p, []*machine{b, a, b}, atOffsets(0, "old"), atOffsets(3, "kept"))
 				w.require(b.stores("first epoch"), "the records were not set aside")
@@ -191,5 +204,96 @@ func TestUndoneTrimKeepsTheEpochsOfLaterRecords(t *testing.T) {
 		w.must(containing(checked(a.conditions())(w), "offsets [2,3) of t-0 are unreadable"))
 		w.acceptDamage(p)
 		w.wantRecords(p, atOffsets(0, "old", "first epoch"), atOffsets(3, "last"))
+	})
+}
+
+// b has stopped before the epoch of a's first record, so only its high watermark shows that its record was committed.
+func TestUndoneTrimReturnsTheCommittedRecordsOfAnEarlierEpoch(t *testing.T) {
+	for _, recovers := range []bool{true, false} {
+		t.Run(fmt.Sprint("recover ", recovers), func(t *testing.T) {
+			directed(t, func(w *world, a, b, _ *machine) {
+				p := w.createOld(settings{}, a, b)
+				older := w.stores().clone()
+				w.produce(p, "committed")
+				w.sleep(lease)
+				w.stopNodes(b)
+				a.upload(p)
+				w.stopNodes(a)
+				w.startNodes(a)
+				w.produce(p, "kept")
+				checked(w.awaitLeader(p).DeleteRecords(w.ctx, 2))(w)
+				w.await("the deletion", func() bool { return !a.stores("committed") })
+				w.restoreSharedStores(older)
+				w.forgetTrims(a)
+				if recovers {
+					w.recoverAndStartAll(a)
+				} else {
+					w.startInTurn(0, 1, 2)
+					(&noticedStory{world: w, draw: newDice(1, 0)}).followAdvice()
+				}
+				w.sleep(time.Minute)
+				checked(w.awaitLeader(p).Verify(w.ctx, 0, true))(w)
+				w.wantFromEachLeader(p, []*machine{a, b}, atOffsets(0, "old", "committed", "kept"))
+			})
+		})
+	}
+}
+
+// The restored database has the only copy of offset 1 as an unfinished upload.
+func TestUndoneTrimFinishesAnInterruptedUpload(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p := w.createOld(settings{}, a, b)
+		w.elect(p, b)
+		w.elect(p, a)
+		w.produce(p, "stored")
+		release := make(chan struct{})
+		w.holdUpload(".meta", release, func() { w.must(a.configure(p, settings{"segment.ms": "1000"})) })
+		older := w.stores().clone()
+		close(release)
+		w.uploadAll(p, 2)
+		w.elect(p, b)
+		w.elect(p, a)
+		w.produce(p, "kept")
+		checked(w.awaitLeader(p).DeleteRecords(w.ctx, 2))(w)
+		w.await("the deletion", func() bool { return !a.stores("stored") && !b.stores("stored") })
+		w.restoreSharedStores(older)
+		w.forgetTrims(a, b)
+		w.startInTurn(0, 1, 2)
+		w.wantValues(p, "old", "stored", "kept")
+	})
+}
+
+// The election's dry run must not count a guess as a divergence.
+func TestUndoneTrimMakesNoElectionLookUnclean(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p, older := w.trimAfterAnElection(a, b, c)
+		w.restoreSharedStores(older)
+		w.forgetTrims(a)
+		w.applyRecover(recoverOn(a, nil))
+		w.own.setLost(false)
+		w.startInTurn(0, 1)
+		preview := checked(a.admin().PreviewUncleanElections(w.ctx, "t"))(w)
+		w.equal(preview.Partitions[0].Discarded, "[]")
+		w.must(a.electIn("t"))
+		w.wantFromEachLeader(p, []*machine{a, b}, atOffsets(0, "old", "first epoch", "second epoch", "kept"))
+	})
+}
+
+// The bucket reaches the first local offset, so the leader needs no answer from its follower.
+func TestLeaderWithoutEpochsOpensBesideAnUnreachableFollower(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p := w.createOld(settings{}, a, b)
+		a.evictAll(p)
+		w.must(a.configure(p, settings{"local.retention.bytes": "-2"}))
+		w.elect(p, b)
+		w.elect(p, a)
+		w.produce(p, "next")
+		w.stopNodes(b)
+		w.awaitInSync(p, a)
+		w.stopNodes(a)
+		a.removeFiles("*-checkpoint")
+		w.net.Cut(a.name, b.name)
+		w.startInTurn(1, 0)
+		w.wantValues(p, "old", "next")
 	})
 }

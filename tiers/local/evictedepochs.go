@@ -29,17 +29,48 @@ func (l *Log) recordEvicted(start tiers.Offset) {
 	l.integrity = next
 }
 
-// EvictedEpoch returns the leader epoch that a history had at an offset when it evicted that. It is NoEpoch if the
-// checkpoint is missing or corrupt, or does not reach that far, as after release 0.6.0.
+// EvictedEpoch returns the leader epoch that a history had at an offset when it evicted or trimmed that. It is NoEpoch
+// if the checkpoint is missing or corrupt, or does not reach that far, as after release 0.6.0.
 func EvictedEpoch(files fsys.FS, dir string, gen tiers.HistoryGen, at tiers.Offset) (tiers.LeaderEpoch, error) {
-	var in integrity
-	err := logDir{fs: files, dir: genDir(dir, gen)}.readState(integrityFile, &in)
-	if err != nil && !isNotExist(err) && !errors.Is(err, errStateFile) {
+	in, err := logDir{fs: files, dir: genDir(dir, gen)}.readIntegrity()
+	epochs, end := in.copiedEpochs()
+	if at >= end {
 		return tiers.NoEpoch, err
 	}
-	epochs, corrupt := decodeEpochs([]byte(in.Evicted))
-	if corrupt != nil || at >= in.EvictedEnd {
-		return tiers.NoEpoch, nil //nolint:nilerr // no evidence
+	return epochs.EpochFor(at), err
+}
+
+// readIntegrity returns the integrity checkpoint, which is empty if it is missing or corrupt.
+func (f logDir) readIntegrity() (in integrity, _ error) {
+	err := f.readState(integrityFile, &in)
+	if isNotExist(err) || errors.Is(err, errStateFile) {
+		return integrity{}, nil
 	}
-	return epochs.EpochFor(at), nil
+	return in, err
+}
+
+// copiedEpochs returns the leader epochs of the trimmed and evicted offsets, and the end of those.
+func (in integrity) copiedEpochs() (_ tiers.Lineage, end tiers.Offset) {
+	evicted, corrupt := decodeEpochs([]byte(in.Evicted))
+	if corrupt != nil || in.EvictedEnd <= in.Trimmed.End {
+		return in.Trimmed.before(nil, in.Trimmed.End), in.Trimmed.End
+	}
+	return in.Trimmed.before(evicted, in.EvictedEnd), in.EvictedEnd
+}
+
+// copiedLineage returns the lineage below first for a log that has lost its checkpoint, or nil if the copy does not
+// reach that far. The bucket cannot replace it, because it may have lost the uploads of the last leaders.
+func (p *opening) copiedLineage(first tiers.Offset) (tiers.Lineage, error) {
+	in, err := p.readIntegrity()
+	copied, end := in.copiedEpochs()
+	copied = copied.TruncateEnd(first).TruncateStart(p.saved.start)
+	if err != nil || end < first || len(copied) == 0 || p.saved.start == tiers.NoOffset || p.saved.start >= first ||
+		p.o.Hides != nil && p.o.Hides(copied, first) {
+		return nil, err
+	}
+	if p.reaches(copied, first) {
+		return copied, nil
+	}
+	earlier, err := p.askEarlier(copied[0])
+	return joinEpochs(earlier, copied), err
 }

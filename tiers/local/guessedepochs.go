@@ -3,9 +3,7 @@ package local
 // The leader epochs that Options.EarlierThan has guessed stay in memory until the caller has compared them with the
 // other replicas. No file has them meanwhile, so a restart cannot take them for the log's own knowledge.
 
-import (
-	"github.com/strandline-io/strandline/tiers"
-)
+import "github.com/strandline-io/strandline/tiers"
 
 // GuessedBelow returns the offset below which the leader epochs await SettleEpochs, or 0.
 func (l *Log) GuessedBelow() tiers.Offset { return l.guessedBelow }

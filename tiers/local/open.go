@@ -302,10 +302,17 @@ func (p *opening) readLineage(first tiers.Offset) error {
 		}
 	}
 	p.ends, p.onDisk, p.decided, p.began = lineage, b, derr == nil, tiers.NoOffset
+	if (derr != nil || len(lineage) == 0) && p.o.EarlierThan != nil {
+		if p.earlier, err = p.copiedLineage(first); err != nil {
+			return err
+		}
+	}
 	whole := p.reaches(lineage, first)
 	// A checkpoint that begins after a fallen log start is still the only evidence about the evicted offsets in it.
 	partial := !whole && p.o.EarlierThan != nil && len(lineage) > 0 && lineage[0].Start <= first
 	switch {
+	case len(p.earlier) > 0:
+		p.decided = false
 	case derr != nil || !whole && !partial || p.o.Hides != nil && p.o.Hides(lineage, first):
 		if p.earlier, err = p.evictedLineage(first); err != nil {
 			return err
@@ -345,8 +352,8 @@ func (p *opening) reaches(l tiers.Lineage, first tiers.Offset) bool {
 func (p *opening) evictedLineage(first tiers.Offset) (known tiers.Lineage, err error) {
 	switch {
 	case p.o.EarlierThan != nil:
-		var at tiers.EpochStart
-		if at, err = p.firstBatch(first); err != nil {
+		at := tiers.EpochStart{Start: first}
+		if at.Epoch, err = p.firstEpoch(first); err != nil {
 			return nil, err
 		}
 		if at.Epoch != tiers.NoEpoch { // no checksum covers it, whereas an outdated checkpoint only has too low an epoch
@@ -362,23 +369,22 @@ func (p *opening) evictedLineage(first tiers.Offset) (known tiers.Lineage, err e
 	return known.TruncateEnd(first), err
 }
 
-// firstBatch returns the leader epoch and offset of a segment's first batch, or NoEpoch and base if that is invalid.
-func (f logDir) firstBatch(base tiers.Offset) (_ tiers.EpochStart, err error) {
-	none := tiers.EpochStart{Epoch: tiers.NoEpoch, Start: base}
+// firstEpoch returns the leader epoch of the first batch of a segment, or NoEpoch if it has no valid one.
+func (f logDir) firstEpoch(base tiers.Offset) (_ tiers.LeaderEpoch, err error) {
 	file, err := f.fs.OpenFile(path.Join(f.dir, fileName(base, logSuffix)), openRead, 0)
 	if err != nil {
-		return none, err
+		return tiers.NoEpoch, err
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
 	var header [batch.HeaderSize]byte
 	n, err := file.ReadAt(header[:], 0)
 	if err != nil && !errors.Is(err, io.EOF) {
-		return none, err
+		return tiers.NoEpoch, err
 	}
 	if h, invalid := batch.Parse(header[:n]); invalid == nil && h.Magic == 2 && h.BaseOffset >= base {
-		return tiers.EpochStart{Epoch: max(h.LeaderEpoch, tiers.NoEpoch), Start: h.BaseOffset}, nil
+		return max(h.LeaderEpoch, tiers.NoEpoch), nil
 	}
-	return none, nil
+	return tiers.NoEpoch, nil
 }
 
 // repairLineage rebuilds the lineage below from if the checkpoint lacks it, using the batches and,

@@ -4,11 +4,7 @@ package local
 // of the offsets that return, and the restored bucket may lack them too. Without those epochs, no copy of the records
 // can be told from a discarded one, so the integrity checkpoint keeps them.
 
-import (
-	"errors"
-
-	"github.com/strandline-io/strandline/tiers"
-)
+import "github.com/strandline-io/strandline/tiers"
 
 // maxTrimmedEpochs limits the size of the integrity checkpoint, which keeps the newest ones.
 const maxTrimmedEpochs = 1000
@@ -65,9 +61,6 @@ func (p *opening) withTrimmed(l tiers.Lineage, first tiers.Offset) (tiers.Lineag
 	if p.saved.start == tiers.NoOffset || p.saved.start >= began {
 		return l, nil
 	}
-	var in integrity
-	if err := p.readState(integrityFile, &in); err != nil && !isNotExist(err) && !errors.Is(err, errStateFile) {
-		return nil, err
-	}
-	return in.Trimmed.before(l, began).TruncateStart(p.saved.start), nil
+	in, err := p.readIntegrity()
+	return in.Trimmed.before(l, began).TruncateStart(p.saved.start), err
 }

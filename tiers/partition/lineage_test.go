@@ -2,6 +2,7 @@ package partition
 
 import (
 	"fmt"
+	"path"
 	"testing"
 
 	"github.com/strandline-io/strandline/tiers"
@@ -27,7 +28,7 @@ func aboveTheBucket(t *testing.T) *world {
 	return w
 }
 
-// spoil changes the leader epoch checkpoint.
+// spoil changes the leader epoch checkpoint, and removes the copy of its evicted epochs.
 func (w *world) spoil(how string) {
 	w.t.Helper()
 	var err error
@@ -39,9 +40,28 @@ func (w *world) spoil(how string) {
 	case "too short": // valid, and begins at the local log start
 		err = fsys.WriteFileAtomic(w.fs, epochFile, []byte("0\n1\n2 4\n"), 0o600)
 	}
+	if err == nil {
+		err = w.fs.Remove(path.Join(path.Dir(epochFile), "integrity-checkpoint"))
+	}
 	if err != nil {
 		w.t.Fatal(err)
 	}
+}
+
+func TestCopyOfTheEvictedEpochsReplacesALostCheckpoint(t *testing.T) {
+	w := aboveTheBucket(t)
+	w.restart(func() {
+		if err := w.fs.Remove(epochFile); err != nil {
+			t.Fatal(err)
+		}
+	})
+	w.bucket.Add(memory.Fault{Ops: memory.OpAny, Sticky: true, Err: remote.ErrUnavailable})
+	d := w.drive()
+	if v := d.View(); v.Lineage.EpochFor(0) != 1 || v.Lineage.EpochFor(4) != 2 {
+		t.Fatalf("got the leader epochs %s", v.Lineage)
+	}
+	w.bucket.Clear()
+	d.end()
 }
 
 // TestRemoteLineage: a corrupt or missing leader epoch checkpoint does not hide the remote

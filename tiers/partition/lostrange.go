@@ -183,21 +183,26 @@ func (s *state) uploadLoss(o opening, r local.Range) error {
 	if err != nil {
 		return err
 	}
-	store := func(row tiers.RemoteSegment, f *local.SegmentFiles) error { return s.uploadWhileOpening(o, row, f) }
 	for _, gap := range gaps {
 		if err := s.uploadFromReplicas(o, local.Range{From: r.From, To: gap.From}); err != nil {
 			return err
 		}
-		before, err := s.producersBefore(o, s.authority().Whole(), gap.From)
-		if err != nil {
-			return err
-		}
-		if err := gap.Store(before, store); err != nil {
+		if err := s.uploadGap(o, gap); err != nil {
 			return err
 		}
 		r.From = gap.End
 	}
 	return s.uploadFromReplicas(o, r)
+}
+
+// uploadGap stores the empty batch of a gap, after the abort markers of the transactions that are open before it.
+func (s *state) uploadGap(o opening, gap upload.Gap) error {
+	before, err := s.producersBefore(o, s.authority().Whole(), gap.From)
+	if err != nil {
+		return err
+	}
+	store := func(row tiers.RemoteSegment, f *local.SegmentFiles) error { return s.uploadWhileOpening(o, row, f) }
+	return gap.Store(before, store)
 }
 
 // uploadFromReplicas uploads the offsets of r, all of which the running replicas had a moment ago.

@@ -217,8 +217,7 @@ func (s *state) openLocal(o *opening) error {
 			if rejected != nil { // by Hides, so the checkpoint must not be replaced
 				return nil, false, rejected
 			}
-			earlier, err := s.earlier(*o, tiers.EpochStart{Epoch: epoch, Start: first})
-			return earlier.lineage, earlier.guessed, err
+			return s.earlier(*o, tiers.EpochStart{Epoch: epoch, Start: first})
 		},
 		RepeatedPurge: func() (bool, error) {
 			if o.deps.RepeatedPurge == nil {

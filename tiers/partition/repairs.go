@@ -61,7 +61,10 @@ func (o *Owner) ReadDisk(ctx context.Context, want local.Range) (DiskPage, error
 	}
 	var epochs *repair.Epochs
 	if want.From == want.To { // even from a log that awaits proof, which only an open leader can give
-		epochs = &repair.Epochs{Lineage: v.log.LocalLineage.TruncateStart(v.guessedBelow), End: v.LocalLogEnd}
+		epochs = &repair.Epochs{
+			Lineage: v.log.LocalLineage.TruncateStart(v.guessedBelow), End: v.LocalLogEnd,
+			Committed: max(v.HighWatermark, v.hidden),
+		}
 	}
 	if withheld, err := o.withheld(v); withheld {
 		return DiskPage{Withheld: v.LocalLogStart < v.LocalLogEnd, Epochs: epochs}, err

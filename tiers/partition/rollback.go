@@ -144,9 +144,9 @@ func (s *state) noteFollowed(r Rollbacks) error {
 	return s.local.SetContinuationCheckpoint(s.continued)
 }
 
-// savesFrom reports whether a truncation would remove records from before a rollback.
+// savesFrom reports whether a truncation would remove records from before a rollback, or contested ones.
 func (s *state) savesFrom(to tiers.Offset) bool {
-	return to < min(s.continued.Before, s.local.LogEnd())
+	return to < min(max(s.continued.Before, s.contestedEnd), s.local.LogEnd())
 }
 
 // saveBeforeCut keeps a copy of the records from before a rollback that a truncation is about to remove.
@@ -159,7 +159,7 @@ func (s *state) saveBeforeCut(to tiers.Offset) error {
 	if err := s.saveFrom(max(to, s.local.LocalLogStart())); err != nil {
 		return err
 	}
-	s.continued.Before = to
+	s.continued.Before, s.contestedEnd = min(s.continued.Before, to), 0
 	return nil // a stale checkpoint only causes another copy
 }
 
@@ -176,6 +176,7 @@ func (s *state) doubtLog(o opening) error {
 // hideUnproven keeps the records of a follower from being served or evicted.
 func (s *state) hideUnproven() {
 	if !s.id.inSync() {
+		s.hidden = s.committed
 		s.committed = s.local.LocalLogStart()
 	}
 }

@@ -1,8 +1,8 @@
 package partition
 
 // One opening can meet several losses, and fails at the first. If the operator accepts that one while a replica is
-// stopped, the others must not go with it, because that replica may have their last copy. Each refusal therefore carries
-// what it has named, and each step that gives something up checks that a refusal has named it.
+// stopped, the others must not go with it, because that replica may have their last copy. Each refusal therefore
+// carries what it has named, and each step that gives something up checks that a refusal has named it.
 
 import (
 	"errors"

@@ -1,74 +1,79 @@
 package partition
 
 // A log that lacks the leader epochs of its earliest offsets opens with a guess from the bucket (R22). Replicas compare
-// only their last epoch, so two different guesses would never be noticed, and each would take the other's uploads for
-// discarded ones. The guess is therefore settled before the log takes any part in replication:
+// only their last epoch, so two different guesses would never be noticed, and each replica would take the other's
+// uploads for discarded ones. The guess is therefore settled before the log takes any part in replication:
 //
 //   - A leader asks the other replicas. If some epochs remain unknown, and a replica may have records there, it opens
 //     only once their loss is accepted, and records that loss with the epoch that it has guessed.
 //   - A follower takes its leader's epochs before its first fetch.
-//   - A replica that returns with the true epochs yields to those of the accepted loss.
+//   - A replica with records in such a range sets them aside. If it has the guessed epoch, it moves the start of that
+//     epoch and keeps the rest of its log. Otherwise its first fetch truncates them.
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"slices"
+	"time"
 
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/internal/repair"
+	"github.com/strandline-io/strandline/tiers/internal/upload"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
-// earlierEpochs is what the bucket shows about the offsets before the first whose leader epoch a log knows.
-type earlierEpochs struct {
-	lineage tiers.Lineage
-	guessed bool       // no segment proves it, and another replica may know better
-	unknown plan.Range // the guessed offsets after the end of the uploaded log
-}
+// ErrLossAnnounced means that a leader has recorded a loss, and must open in a new leader epoch. Only then do its
+// followers read that record before their first fetch.
+var ErrLossAnnounced = errors.New("the other replicas must learn of an accepted loss in a new leader epoch")
 
-// earlier reads the epochs of a classic log below first, whose epoch is NoEpoch if the log knows none.
-func (s *state) earlier(o opening, first tiers.EpochStart) (earlierEpochs, error) {
-	uploaded, end, err := s.uploadedBefore(o, first)
+// maxEpochsWait limits how long one replica delays a leader that asks for its epochs.
+const maxEpochsWait = 10 * time.Second
+
+// earlier implements local.Options.EarlierThan for a classic log. Only another replica can know better than the bucket.
+func (s *state) earlier(o opening, first tiers.EpochStart) (_ tiers.Lineage, guessed bool, _ error) {
+	evidence, err := s.epochEvidence(o, tiers.Lineage{first})
+	uploaded, others := evidence.Uploaded.Lineage, o.deps.otherNodes(s.id)
 	proven := slices.ContainsFunc(uploaded, func(e tiers.EpochStart) bool { return e.Epoch == first.Epoch })
-	if err != nil || proven || first.Epoch == tiers.NoEpoch || first.Start <= s.id.LogStart ||
-		len(o.deps.otherNodes(s.id)) == 0 {
-		return earlierEpochs{lineage: uploaded}, err
+	if err != nil || proven || first.Epoch == tiers.NoEpoch || first.Start <= s.id.LogStart || len(others) == 0 {
+		return uploaded, false, err
 	}
-	lineage, unknown := plan.GuessEpochs(uploaded, max(end, s.id.LogStart), first)
-	return earlierEpochs{lineage, true, unknown}, nil
+	evidence.Silent = others
+	lineage, _ := evidence.Guess()
+	return lineage, true, nil
 }
 
-// uploadedBefore returns the lineage and the end of the uploaded log that precedes first, if there is one.
-func (s *state) uploadedBefore(o opening, first tiers.EpochStart) (_ tiers.Lineage, end tiers.Offset, _ error) {
+// epochEvidence returns what the bucket shows about the offsets before the known epochs.
+func (s *state) epochEvidence(o opening, known tiers.Lineage) (plan.UnknownEpochs, error) {
+	evidence, first := plan.UnknownEpochs{LogStart: s.id.LogStart, Known: known}, known[0]
+	for row := range s.index().All() {
+		if plan.IsInterrupted(row) { // only committed records are uploaded
+			evidence.Others = append(evidence.Others, plan.EpochWitness{Lineage: row.Epochs, Committed: row.End})
+		}
+	}
 	if _, evicted := plan.NewestSegment(s.index(), first.Start); !evicted || s.catalog.Invalid() != nil {
-		return nil, 0, s.catalog.Invalid()
+		return evidence, s.catalog.Invalid()
 	}
 	bucket := s.uploads(o)
 	source, ok := bucket.Preceding(first.Start, first.Epoch)
 	if !ok || bucket.err != nil {
-		return nil, 0, bucket.err
+		return evidence, bucket.err
 	}
 	meta, err := s.tailMeta(o, source, "the leader epochs needed to read remote segments are missing locally")
 	if err != nil {
-		return nil, 0, err
+		return evidence, err
 	}
+	evidence.Uploaded = plan.EpochWitness{Lineage: meta.Lineage, Committed: source.End}
 	if _, end, ok := meta.Lineage.EndFor(first.Epoch, first.Start); ok { // the segment's log has continued differently
-		return meta.Lineage.TruncateEnd(end), min(end, source.End), nil
+		evidence.Uploaded = plan.EpochWitness{Lineage: meta.Lineage.TruncateEnd(end), Committed: min(end, source.End)}
 	}
-	return meta.Lineage, source.End, nil
+	return evidence, nil
 }
 
 // knownEpochs returns the lineage without its guessed part.
 func (s *state) knownEpochs() tiers.Lineage {
 	return s.local.Lineage().TruncateStart(s.local.GuessedBelow())
-}
-
-// extendEpochs ends any guess with what an authoritative lineage proves.
-func (s *state) extendEpochs(authority tiers.Lineage) error {
-	if s.local.GuessedBelow() == 0 {
-		return nil
-	}
-	return s.storeEpochs(s.local.Lineage(), plan.ExtendEpochs(s.knownEpochs(), authority))
 }
 
 // settleEpochs ends the guess of a log that is about to lead. uncompared is from uncomparedRollback.
@@ -80,73 +85,142 @@ func (s *state) settleEpochs(o opening, uncompared bool) error {
 	if err := s.checkNotNewer(o, uncompared); err != nil { // its recovery must come before any loss is accepted
 		return err
 	}
-	nodes := o.deps.otherNodes(s.id)
-	answers, lineages := make([]*repair.Epochs, len(nodes)), make([]tiers.Lineage, len(nodes))
-	for i, node := range nodes {
-		var page DiskPage
-		var err error
-		o.outside(func() { page, err = o.deps.ReadReplica(o.ctx, node, s.id, local.Range{}) })
-		if err != nil {
-			return tiers.E(tiers.TimedOut, "open", s.place, "ask for the leader epochs below offset %d: %w", known[0].Start, err)
-		}
-		if page.Epochs != nil {
-			answers[i], lineages[i] = page.Epochs, page.Epochs.Lineage
-		}
+	replicas, silent, unreached := s.askForEpochs(o)
+	var lineages []tiers.Lineage
+	for _, r := range replicas {
+		lineages = append(lineages, r.Lineage)
 	}
-	known = plan.ExtendEpochs(known, lineages...)
-	earlier, err := s.earlier(o, known[0]) // again, because another leader may have uploaded since the log was opened
+	// The bucket is read again, because another leader may have uploaded since the log was opened.
+	evidence, err := s.epochEvidence(o, plan.ExtendEpochs(known, lineages...))
 	if err != nil {
 		return err
 	}
-	unknown := local.Range{From: max(earlier.unknown.From, s.local.LogStart()), To: earlier.unknown.End}
-	if i := slices.IndexFunc(answers, func(e *repair.Epochs) bool { return mayHave(e, unknown) }); i >= 0 {
-		if err := s.giveUpUnknown(o, unknown, known[0].Epoch, nodes[i], answers[i] != nil); err != nil {
+	evidence.LogStart = max(evidence.LogStart, s.local.LogStart())
+	evidence.Others, evidence.Silent = append(evidence.Others, replicas...), silent
+	lineage, contested := evidence.Guess()
+	if len(contested) > 0 && unreached != nil {
+		return tiers.E(tiers.TimedOut, "open", s.place, "ask for the leader epochs of offsets [%d,%d): %w; stop that "+
+			"node if it keeps failing", contested[0].From, contested[0].End, unreached)
+	}
+	if len(contested) == 0 {
+		return s.storeEpochs(lineage)
+	}
+	if err := s.checkContested(o, contested, len(silent) == 0); err != nil {
+		return err
+	}
+	if err := s.giveUpContested(o, lineage, contested); err != nil {
+		return err
+	}
+	return tiers.E(tiers.TimedOut, "open", s.place, "%w", ErrLossAnnounced)
+}
+
+// askForEpochs returns the epochs of the other replicas, and the nodes that have sent none. unreached is the error of
+// one that may be running.
+func (s *state) askForEpochs(o opening) (replicas []plan.EpochWitness, silent []tiers.NodeID, unreached error) {
+	for _, node := range o.deps.otherNodes(s.id) {
+		var page DiskPage
+		var err error
+		o.outside(func() {
+			ctx, cancel := context.WithTimeout(o.ctx, maxEpochsWait)
+			defer cancel()
+			page, err = o.deps.ReadReplica(ctx, node, s.id, local.Range{})
+		})
+		if e := page.Epochs; err == nil && e != nil {
+			witness := plan.EpochWitness{Lineage: e.Lineage, Committed: e.Committed, End: e.End, Node: node}
+			replicas = append(replicas, witness)
+			continue
+		}
+		silent, unreached = append(silent, node), cmp.Or(unreached, err)
+	}
+	return replicas, silent, unreached
+}
+
+// checkContested fails unless the loss of all ranges is accepted. answered means that all replicas have sent their
+// epochs.
+func (s *state) checkContested(o opening, contested []plan.ContestedEpoch, answered bool) error {
+	reopen := fmt.Sprintf("strandline topic reopen %s/%d", s.id.Name.Topic, s.id.Name.Partition)
+	held := "may have them, but its replica is offline or runs an earlier release: start or upgrade that node and " +
+		"run `" + reopen + "`, or"
+	if answered {
+		held = "has uncommitted records there, which an election may have discarded:"
+	}
+	for _, c := range contested {
+		if lost := lostRecords(c.From, c.End); !o.deps.accepts(lost) {
+			return refuse(tiers.E(tiers.StorageFailed, "open", s.place, "the bucket and this disk have neither the "+
+				"records nor the leader epochs of offsets [%d,%d); node %d %s give up these offsets with "+
+				"`%s --accept-loss`, and it sets its copy aside", c.From, c.End, c.Holder, held, reopen), lost)
+		}
+	}
+	return nil
+}
+
+// giveUpContested records the loss of the ranges, and stores the lineage that makes the other replicas drop them.
+func (s *state) giveUpContested(o opening, lineage tiers.Lineage, contested []plan.ContestedEpoch) (err error) {
+	var losses []AcceptedLoss
+	for _, c := range contested {
+		offsets := local.Range{From: c.From, To: c.End}
+		losses = append(losses, AcceptedLoss{Offsets: offsets, Epoch: c.Epoch, SetAside: true})
+	}
+	o.outside(func() { err = o.deps.storeLosses(o.ctx, s.id, losses) })
+	if err != nil {
+		return err
+	}
+	if err := s.storeEpochs(lineage); err != nil {
+		return err
+	}
+	for _, l := range losses {
+		s.logGivenUp(l.Offsets)
+		if err := s.skipGivenUp(o, l.Offsets); err != nil {
 			return err
 		}
 	}
-	return s.storeEpochs(earlier.lineage, known)
+	return nil
 }
 
-// mayHave reports whether a replica may have records in r. e is nil if it has not answered.
-func mayHave(e *repair.Epochs, r local.Range) bool {
-	if e == nil {
-		return r.From < r.To
-	}
-	return len(e.Lineage) > 0 && max(r.From, e.Lineage[0].Start) < min(r.To, e.End)
-}
-
-// giveUpUnknown records the loss of the offsets whose epoch is a guess, if that loss is accepted. holder may have
-// records there, which the guess makes it drop.
-func (s *state) giveUpUnknown(
-	o opening, unknown local.Range, epoch tiers.LeaderEpoch, holder tiers.NodeID, answered bool,
-) (err error) {
-	if lost := lostRecords(unknown.From, unknown.To); !o.deps.accepts(lost) {
-		remedy := "its replica is offline or runs an earlier release: start it and run `strandline topic reopen TOPIC`"
-		if answered {
-			remedy = "an election may have discarded them: copy its directory of this partition if you want to keep them"
+// skipGivenUp makes consumers skip a range below the local log. If a hole precedes it, both stay reported until a
+// repair has filled that one, because only its records show which transactions the range must end.
+func (s *state) skipGivenUp(o opening, r local.Range) error {
+	log := s.authority().Whole()
+	switch {
+	case s.index().Coverage(log) != r.From:
+		return nil
+	case s.tiered():
+		for _, gap := range upload.SplitGap(log.Lineage, r.From, r.To) {
+			if err := s.uploadGap(o, gap); err != nil {
+				return err
+			}
 		}
-		return refuse(tiers.E(tiers.StorageFailed, "open", s.place, "the bucket and this disk have neither the records "+
-			"nor the leader epochs of offsets [%d,%d), as after a rollback that has undone a trim; node %d may have "+
-			"records there, but %s. To continue without them, run `strandline topic reopen TOPIC --accept-loss`",
-			unknown.From, unknown.To, holder, remedy), lost)
+	case r.From == log.Start:
+		return s.raiseTo(r.To)
 	}
-	o.outside(func() {
-		err = o.deps.storeLosses(o.ctx, s.id, []AcceptedLoss{{Offsets: unknown, Epoch: epoch, SetAside: true}})
-	})
-	return err
+	return nil
 }
 
-// storeEpochs ends a guess. known prevails over the earlier epochs.
-func (s *state) storeEpochs(earlier, known tiers.Lineage) error {
-	for _, e := range known {
-		earlier = earlier.Assign(e.Epoch, e.Start)
+// extendEpochs ends any guess with what the lineage of a leader or a seal proves. If that lacks the first known epoch,
+// the preceding one continues, as in release 0.6.0. A log that has diverged is then truncated like any other.
+func (s *state) extendEpochs(authority tiers.Lineage) error {
+	if s.local.GuessedBelow() == 0 {
+		return nil
 	}
+	lineage, known := s.local.Lineage(), plan.ExtendEpochs(s.knownEpochs(), authority)
+	if len(known) > 0 {
+		guess := plan.UnknownEpochs{LogStart: s.local.LogStart(), Known: known}
+		guess.Uploaded = plan.EpochWitness{Lineage: lineage, Committed: known[0].Start}
+		if i := slices.IndexFunc(lineage, func(e tiers.EpochStart) bool { return e.Epoch >= known[0].Epoch }); i > 0 {
+			guess.Uploaded.Lineage = lineage[:i]
+		}
+		lineage, _ = guess.Guess()
+	}
+	return s.storeEpochs(lineage)
+}
+
+// storeEpochs replaces the lineage, and invalidates the jobs that have read the earlier one.
+func (s *state) storeEpochs(lineage tiers.Lineage) error {
 	s.incarnation++
-	return s.local.SettleEpochs(earlier)
+	return s.local.SettleEpochs(lineage)
 }
 
-// adoptEpochs replaces a follower's guess by the epochs of its leader. If the leader lacks the follower's first epoch,
-// the guess stays, and the next fetch truncates the log to where it begins.
+// adoptEpochs replaces a follower's guess by the epochs of its leader.
 func (o *Owner) adoptEpochs(ctx context.Context, sent Position) error {
 	const op = "read the leader's epochs"
 	page, err := o.deps.ReadReplica(ctx, o.id.Leader, o.id, local.Range{})
@@ -184,5 +258,5 @@ func (s *state) yieldEpochs(losses []AcceptedLoss) error {
 	if slices.Equal(lineage, s.local.Lineage()) {
 		return nil
 	}
-	return s.storeEpochs(nil, lineage)
+	return s.storeEpochs(lineage)
 }

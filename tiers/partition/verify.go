@@ -103,7 +103,7 @@ func (o *Owner) dropUndecodable(ctx context.Context) error {
 
 func (o *Owner) withRepairPass(f func(*repair.Pass) error) error {
 	if !o.verifying.CompareAndSwap(false, true) {
-		return tiers.E(tiers.Conflict, opVerify, o.place, "the partition is already being verified or repaired")
+		return tiers.E(tiers.Conflict, opVerify, o.place, "the partition is already being verified or repaired; try again")
 	}
 	defer o.verifying.Store(false)
 	retention := o.config.Load().Retention

@@ -57,6 +57,12 @@ type View struct {
 	lag         Lag
 
 	guessedBelow tiers.Offset // see local.Log.GuessedBelow
+	hidden       tiers.Offset // see state.hidden
+}
+
+// KnownLineage is Lineage without the epochs that a follower has only guessed. It keeps that of the last record.
+func (v *View) KnownLineage() tiers.Lineage {
+	return v.Lineage.TruncateStart(min(v.guessedBelow, v.LogEnd-1))
 }
 
 // CopyTrouble describes ongoing upload failures. It is absent from a View while uploads succeed
@@ -118,7 +124,7 @@ func (s *state) onView() *View {
 		v.Watermarks, v.LocalLogEnd, v.blank = log.Watermarks, log.LocalLogEnd, s.blank
 		v.doubt, v.followed, v.lastBatch = s.doubt, s.continued.Followed, s.lastBatch
 		v.awaitsProof, v.ledUnproven = s.awaitsProof(), s.continued.LedUnproven
-		v.guessedBelow = s.local.GuessedBelow()
+		v.guessedBelow, v.hidden = s.local.GuessedBelow(), s.hidden
 		v.late, v.certain, v.givenUp = s.comparer.standing(), s.certainRollback(), s.givenUp
 		v.excisions, v.electable, v.recopying = s.excisions.excisionLevels, s.isr.Electable(), s.recopying(v.LogStart)
 		v.cannotLead = s.comparer.pending() || s.continued.Ahead && s.sealed()

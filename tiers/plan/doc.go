@@ -74,8 +74,8 @@
 //   - R21: A leader that opens finishes an interrupted upload if it has stored records of the log that
 //     neither the leader's disk nor a finished segment has (interrupted.go).
 //   - R22: A replica that lacks the epochs of its earliest offsets takes them from a copy that has
-//     its first known epoch. Without one, it accepts no record of an earlier epoch beyond the end of
-//     the uploaded log (unknownepochs.go).
+//     its first known epoch, or else from the newest committed records. It accepts no other record
+//     there, and makes no replica drop one until that loss is accepted (unknownepochs.go).
 //
 // Retention stops at records that are only on disk, because any remote segments after them are
 // newer. It first checks only the oldest segment and the total size, so checking an idle partition

@@ -1,13 +1,16 @@
 package plan
 
 // A replica can lack the leader epochs of its earliest offsets, because it has lost its checkpoint, or because a
-// rollback has undone a trim. Logs that have the same epoch are equal up to its start (B4), so any segment or replica
-// with the first epoch that this one knows supplies the earlier ones. Without such a witness, the uploaded history is
-// the best evidence, and nothing is known about the offsets between its end and that epoch (R22).
+// rollback has undone a trim (R22). Logs that have the same epoch are equal up to its start (B4), so any copy with the
+// first epoch that this one knows proves the earlier ones. Without such a copy, committed records are the best
+// evidence, as in a rebuild: only an unclean election discards them, and only a later epoch shows that. Uncommitted
+// records prove nothing, because every election discards some.
 
 import (
+	"cmp"
 	"slices"
 
+	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -27,14 +30,105 @@ func ExtendEpochs(known tiers.Lineage, others ...tiers.Lineage) tiers.Lineage {
 	return known
 }
 
-// GuessEpochs returns the lineage of a log whose first known epoch is not in the bucket, up to that epoch. uploaded is
-// the bucket's lineage of the offsets below end.
+// EpochWitness is a copy that has the leader epochs of some offsets.
+type EpochWitness struct {
+	Lineage   tiers.Lineage
+	Committed tiers.Offset
+	End       tiers.Offset // of a replica's log
+	Node      tiers.NodeID // of a replica
+}
+
+// before returns the committed part of w that can precede an epoch in one log.
+func (w EpochWitness) before(next tiers.EpochStart) EpochWitness {
+	w.Committed = min(w.Committed, next.Start)
+	if _, end, ok := w.Lineage.EndFor(next.Epoch, w.Committed); ok {
+		w.Committed = min(w.Committed, end)
+	}
+	w.Lineage = w.Lineage.TruncateEnd(w.Committed)
+	return w
+}
+
+// UnknownEpochs is the evidence about the offsets from the log start up to the first known epoch.
+type UnknownEpochs struct {
+	LogStart tiers.Offset
+	Known    tiers.Lineage  // not empty
+	Uploaded EpochWitness   // the uploaded log
+	Others   []EpochWitness // replicas and interrupted uploads
+	Silent   []tiers.NodeID // the replicas that have not answered
+}
+
+// ContestedEpoch is a range whose epochs no copy proves, although a replica may have records there.
+type ContestedEpoch struct {
+	Range
+	Epoch  tiers.LeaderEpoch // that the range gets
+	Holder tiers.NodeID
+}
+
+// Guess returns the lineage of the whole log, and the ranges whose records it gives up.
 //
-// The unknown offsets from end on get the known epoch. A record of that epoch belongs to this log wherever it is,
-// whereas the bucket's last epoch can have continued with records that an election has discarded.
-func GuessEpochs(uploaded tiers.Lineage, end tiers.Offset, first tiers.EpochStart) (_ tiers.Lineage, unknown Range) {
-	unknown = Range{min(end, first.Start), first.Start}
-	return uploaded.TruncateEnd(unknown.From).Assign(first.Epoch, unknown.From), unknown
+// A contested range gets the epoch that follows it. A record of that epoch belongs to this log wherever it is, whereas
+// the preceding epoch can have continued with discarded records. Any other unknown range continues the preceding epoch,
+// so that a segment from a backup is never taken for one that a later leader has discarded.
+func (u UnknownEpochs) Guess() (lineage tiers.Lineage, contested []ContestedEpoch) {
+	log := u.Uploaded.before(u.Known[0])
+	log.Committed = max(log.Committed, u.LogStart)
+	for _, next := range append(u.continuing(log), EpochWitness{Lineage: u.Known}) {
+		first := next.Lineage[0]
+		log = log.before(first)
+		contested = slices.DeleteFunc(contested, func(c ContestedEpoch) bool { return c.From >= log.Committed })
+		if n := len(contested); n > 0 {
+			contested[n-1].End = min(contested[n-1].End, log.Committed)
+		}
+		if unknown := (Range{log.Committed, first.Start}); unknown.From < unknown.End && log.Lineage.Last() < first.Epoch {
+			holder, held := u.holder(unknown, log.Lineage.Last())
+			if held {
+				contested = append(contested, ContestedEpoch{unknown, first.Epoch, holder})
+			}
+			if held || len(log.Lineage) == 0 {
+				log.Lineage = log.Lineage.Assign(first.Epoch, unknown.From)
+			}
+		}
+		for _, e := range next.Lineage {
+			log.Lineage = log.Lineage.Assign(e.Epoch, e.Start)
+		}
+		log.Committed = next.Committed
+	}
+	return log.Lineage, contested
+}
+
+// continuing returns the witnesses that continue the uploaded log, with the newest last.
+func (u UnknownEpochs) continuing(uploaded EpochWitness) (out []EpochWitness) {
+	for _, w := range u.Others {
+		w = w.before(u.Known[0])
+		if len(w.Lineage) == 0 || w.Committed <= uploaded.Committed || w.Lineage.Last() < uploaded.Lineage.Last() {
+			continue
+		}
+		// The bucket's history was chosen by its uploader, which can have restored an earlier epoch (R18).
+		if len(uploaded.Lineage) > 0 {
+			from, end := max(w.Lineage[0].Start, uploaded.Lineage[0].Start), uploaded.Committed
+			if remoteindex.Agree(w.Lineage, uploaded.Lineage, from, end) < end {
+				continue
+			}
+		}
+		out = append(out, w)
+	}
+	slices.SortFunc(out, func(a, b EpochWitness) int {
+		return cmp.Or(cmp.Compare(a.Lineage.Last(), b.Lineage.Last()), cmp.Compare(a.Committed, b.Committed))
+	})
+	return out
+}
+
+// holder returns a replica that may have records in a range, unless the preceding epoch shows them as discarded.
+func (u UnknownEpochs) holder(r Range, preceding tiers.LeaderEpoch) (tiers.NodeID, bool) {
+	if len(u.Silent) > 0 {
+		return u.Silent[0], true
+	}
+	for _, w := range u.Others {
+		if end := min(r.End, w.End); r.From < end && w.Lineage.EpochFor(end-1) >= max(preceding, 0) {
+			return w.Node, true
+		}
+	}
+	return 0, false
 }
 
 // YieldEpochs returns l with the epoch that a leader has guessed for some offsets. It is l itself unless that epoch

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/strandline-io/strandline/tiers"
@@ -25,7 +26,9 @@ func TestOnlyAReplicaWithTheFirstKnownEpochSuppliesEarlierOnes(t *testing.T) {
 		"a log that ends earlier":    {[]tiers.Lineage{epochsAt(1, 0, 3, 20)}, "{5:50, 7:70}"},
 		"a log that diverged before": {[]tiers.Lineage{epochsAt(1, 0, 6, 40)}, "{5:50, 7:70}"},
 		"a log that knows less":      {[]tiers.Lineage{epochsAt(5, 60, 7, 70), nil}, "{5:50, 7:70}"},
-		"two logs that overlap":      {[]tiers.Lineage{epochsAt(1, 0, 3, 20), epochsAt(3, 30, 5, 40)}, "{1:0, 3:20, 5:40, 7:70}"},
+		"two logs that overlap": {
+			[]tiers.Lineage{epochsAt(1, 0, 3, 20), epochsAt(3, 30, 5, 40)}, "{1:0, 3:20, 5:40, 7:70}",
+		},
 	} {
 		if got := ExtendEpochs(known, c.others...).String(); got != c.want {
 			t.Errorf("%s: got %s, want %s", name, got, c.want)
@@ -33,20 +36,48 @@ func TestOnlyAReplicaWithTheFirstKnownEpochSuppliesEarlierOnes(t *testing.T) {
 	}
 }
 
-func TestUnknownOffsetsGetTheFirstKnownEpoch(t *testing.T) {
+// The log starts at offset 0, and knows only that offset 50 has epoch 5. The bucket has [0,20) in epoch 1.
+func TestUnknownEpochsComeFromCommittedRecords(t *testing.T) {
+	replica := func(committed, end tiers.Offset, epochs ...int) EpochWitness {
+		return EpochWitness{Lineage: epochsAt(epochs...), Committed: committed, End: end, Node: 2}
+	}
 	for name, c := range map[string]struct {
-		uploaded tiers.Lineage
-		end      tiers.Offset
-		want     string
-		unknown  Range
+		change func(*UnknownEpochs)
+		others []EpochWitness
+		want   string
 	}{
-		"after the uploads": {epochsAt(1, 0, 3, 20), 30, "{1:0, 3:20, 5:30}", Range{30, 50}},
-		"without uploads":   {nil, 10, "{5:10}", Range{10, 50}},
-		"without a gap":     {epochsAt(1, 0, 4, 60), 70, "{1:0, 5:50}", Range{50, 50}},
+		"no other records": {want: "{1:0, 5:50} []"},
+		"no uploads":       {change: func(u *UnknownEpochs) { u.Uploaded = EpochWitness{} }, want: "{5:0} []"},
+		"a stopped replica": {
+			change: func(u *UnknownEpochs) { u.Silent = []tiers.NodeID{3} }, want: "{1:0, 5:20} [{{20 50} 5 3}]",
+		},
+		"committed records":   {others: []EpochWitness{replica(40, 40, 1, 0, 3, 30)}, want: "{1:0, 3:30, 5:50} []"},
+		"an uncommitted tail": {others: []EpochWitness{replica(30, 40, 1, 0)}, want: "{1:0, 5:30} [{{30 50} 5 2}]"},
+		"uploads up to the known epoch, and a stopped replica": {
+			change: func(u *UnknownEpochs) { u.Uploaded.Committed, u.Silent = 60, []tiers.NodeID{3} },
+			want:   "{1:0, 5:50} []",
+		},
+		"a later epoch that discards committed records": {
+			others: []EpochWitness{replica(35, 35, 1, 0, 3, 30), replica(45, 45, 1, 0)}, want: "{1:0, 3:30, 5:50} []",
+		},
+		"a history that the bucket has replaced": {
+			others: []EpochWitness{replica(40, 40, 1, 0, 3, 10)}, want: "{1:0, 5:20} [{{20 50} 5 2}]",
+		},
+		"an epoch after the known one": {
+			others: []EpochWitness{replica(45, 45, 1, 0, 6, 30)}, want: "{1:0, 5:30} [{{30 50} 5 2}]",
+		},
+		"a replica that knows only later offsets": {
+			others: []EpochWitness{replica(50, 50, 3, 40), replica(25, 30, 1, 0)},
+			want:   "{1:0, 3:25, 5:50} [{{25 40} 3 2}]",
+		},
 	} {
-		got, unknown := GuessEpochs(c.uploaded, c.end, tiers.EpochStart{Epoch: 5, Start: 50})
-		if got.String() != c.want || unknown != c.unknown {
-			t.Errorf("%s: got %s and %v, want %s and %v", name, got, unknown, c.want, c.unknown)
+		u := UnknownEpochs{Known: epochsAt(5, 50), Uploaded: EpochWitness{Lineage: epochsAt(1, 0), Committed: 20}}
+		u.Others = c.others
+		if c.change != nil {
+			c.change(&u)
+		}
+		if got := fmt.Sprint(u.Guess()); got != c.want {
+			t.Errorf("%s: got %s, want %s", name, got, c.want)
 		}
 	}
 }

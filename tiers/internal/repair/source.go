@@ -40,8 +40,9 @@ type Page struct {
 
 // Epochs is the lineage of a replica's log, from the first offset whose leader epoch it knows.
 type Epochs struct {
-	Lineage tiers.Lineage
-	End     tiers.Offset
+	Lineage   tiers.Lineage
+	Committed tiers.Offset // the high watermark that the replica last knew
+	End       tiers.Offset
 }
 
 // Doubt qualifies a page from a disk that may be from before a rollback.
