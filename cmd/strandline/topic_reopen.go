@@ -29,7 +29,7 @@ leader's node is only offline, it does so only for a partition that you name.
 
 --accept-loss also discards the unreadable ranges that "strandline segments" lists,
 even if the partition is online. Intact batches are kept, and consumers skip the rest.
-This cannot be undone. Start stopped replicas first: one that returns later deletes
+This cannot be undone. Start stopped replicas first: one that returns later can delete
 its copy of those offsets, even if that is the last one.`,
 		Example: "  strandline topic reopen orders/0",
 		Args:    exactly("TOPIC or TOPIC/PARTITION"),
@@ -139,9 +139,12 @@ func printReopened(w io.Writer, old, t client.TopicDetail, index int32, acceptLo
 	_, err := human.Fprintf(w, "partition %s/%d is online\n", t.Name, index)
 	switch {
 	case acceptLoss && before.Unreadable != "" && after.Unreadable == "":
-		human.Fprintf(w, "accepted the loss of the unreadable records at offsets %s\n", before.Unreadable)
+		human.Fprintf(w, "accepted the loss of the unreadable records at offsets %s, except any that another copy "+
+			"has restored\n", before.Unreadable)
 	case acceptLoss && before.State == "offline":
-		human.Fprintf(w, "the next offset is %d; the partition had been offline because of this error: %s\n", after.LogEnd, before.Reason)
+		human.Fprintf(w, "the next offset is %d; accepted the loss of any records that the earlier error names, except "+
+			"those that another copy has restored\nthe partition had been offline because of this error: %s\n",
+			after.LogEnd, before.Reason)
 	}
 	if after.Unreadable != "" {
 		remedy := "skip them with --accept-loss"

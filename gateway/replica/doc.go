@@ -33,8 +33,8 @@
 //     follows in a later leader epoch. The leader first takes what running replicas have, unless the log
 //     is compacted or the loss only raises its start. It does the same for a gap in the WAL, and
 //     the followers copy its result. What a running replica has of a compacted log is set aside.
-//   - T12: A returning follower whose log ends at the leader's log start begins again, because the
-//     leader cannot tell whether it has diverged.
+//   - T12: A follower whose log ends at the leader's log start at its first fetch in an epoch begins
+//     again, because the leader cannot tell whether it has diverged.
 //
 // # Overlapping syncs
 //

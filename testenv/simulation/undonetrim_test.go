@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -111,7 +112,7 @@ func TestUndoneTrimRevivesNoDiscardedRecord(t *testing.T) {
 				want := "offsets [1,2) of t-0 are unreadable"
 				if forgets {
 					w.forgetTrims(a)
-					want = "nor the leader epochs of offsets [1,2); node 3 has uncommitted records there"
+					want = "nor the leader epochs of offsets [1,2); node 3 has records there"
 				}
 				w.recoverAndStartAll(a)
 				w.sleep(time.Minute)
@@ -142,6 +143,78 @@ func TestUndoneTrimRevivesNothingThatHidADivergence(t *testing.T) {
 		w.restoreSharedStores(older)
 		w.recoverAndStartAll(a)
 		w.wantFromEachLeader(p, []*machine{c, a}, atOffsets(0, "old", "trimmed", "kept"))
+	})
+}
+
+// Here c keeps running. It is in sync when a's epoch begins, and is dropped while its link is cut.
+func TestUndoneTrimRevivesNothingOfAFollowerThatWasCutOff(t *testing.T) {
+	withLag := func(w *world) { w.tune = func(c *gateway.Config) { manual(c); defaultLag(c) } }
+	directedAfter(t, withLag, func(w *world, a, _, c *machine) {
+		p := w.createOld(settings{}, c, a)
+		older := w.stores().clone()
+		healOut, healIn := w.net.Cut(a.name, c.name), w.net.Cut(c.name, a.name)
+		checked(w.produceOn(c, p, acksLeader, "discarded"))(w)
+		w.elect(p, a)
+		checked(w.produceOn(a, p, acksLeader, "trimmed"))(w)
+		w.awaitInSync(p, a)
+		w.produce(p, "kept")
+		checked(w.awaitLeader(p).DeleteRecords(w.ctx, 2))(w)
+		healOut()
+		healIn()
+		w.awaitInSync(p, a, c)
+		w.restoreSharedStores(older)
+		w.recoverAndStartAll(a)
+		w.wantFromEachLeader(p, []*machine{c, a}, atOffsets(0, "old", "trimmed", "kept"))
+	})
+}
+
+// b has fetched no record since its restart. It later opens without a, so it needs its own epochs.
+func TestIdleFollowerRemembersATrimToItsEnd(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p := w.createOld(settings{}, a, b)
+		older := w.stores().clone()
+		w.produce(p, "trimmed")
+		w.sleep(lease)
+		w.stopNodes(b)
+		w.startInTurn(1)
+		w.awaitInSync(p, a, b)
+		checked(w.awaitLeader(p).DeleteRecords(w.ctx, 2))(w)
+		w.sleep(time.Minute)
+		w.elect(p, b)
+		w.produce(p, "kept")
+		w.restoreSharedStores(older)
+		w.applyRecover(recoverOn(b, nil))
+		w.own.setLost(false)
+		w.startInTurn(1, 2)
+		w.must(b.electIn("t"))
+	})
+}
+
+// An unclean election has discarded a record that c had committed. Only b shows that, and starts last.
+func TestUndoneTrimTakesNoCommittedRecordsWhileAReplicaIsStopped(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p := w.createOld(settings{}, c, a, b)
+		older := w.stores().clone()
+		w.stopNodes(a, b)
+		w.produce(p, "discarded")
+		w.sleep(time.Minute) // for the checkpoint of the high watermark
+		w.failOver(p, a, c)
+		w.startNodes(b)
+		w.awaitInSync(p, a, b)
+		w.produce(p, "replacement")
+		a.upload(p)
+		w.produce(p, "kept")
+		checked(w.awaitLeader(p).DeleteRecords(w.ctx, 2))(w)
+		w.await("the deletion", func() bool { return !a.stores("replacement") })
+		w.restoreSharedStores(older)
+		w.forgetTrims(a)
+		w.applyRecover(recoverOn(a, nil))
+		w.own.setLost(false)
+		w.startInTurn(0, 2)
+		w.rejected(a.electIn("t"), "node 2 may have them")
+		w.startInTurn(1)
+		w.must(a.admin().Reopen(w.ctx, "t", 0, false))
+		w.wantFromEachLeader(p, []*machine{a, b}, atOffsets(0, "old", "replacement", "kept"))
 	})
 }
 

@@ -55,7 +55,7 @@ func (o *Owner) Position() (Position, error) {
 	if v.blank {
 		p.Next = tiers.NoOffset
 	}
-	if v.awaitsProof { // so that even an idle leader responds
+	if v.awaitsProof || v.unchecked { // so that even an idle leader responds
 		p.HighWatermark = 0
 	}
 	if v.doubt != noDoubt || v.guessedBelow > 0 {
@@ -111,10 +111,13 @@ func (s *state) onFollow(sent Position, f Followed, hs []batch.Header) error {
 		return nil
 	}
 	s.lastBatch = ""
-	if s.endsUnverifiedAt(f.LogStart) {
+	// The leader has no epochs below its log start, so it accepts any there (T12). Discarded records would remain in
+	// the producer state, and in the first segment, from which a rollback of the log start would serve them.
+	if s.unchecked() && s.local.LogEnd() == f.LogStart {
 		s.blank = true
 		return nil
 	}
+	s.checked = true
 	s.leaderHighWatermark = max(s.leaderHighWatermark, f.HighWatermark) // a full disk needs it for eviction
 	if len(hs) > 0 {
 		if first := hs[0].BaseOffset; first < sent.Next { // the leader's log starts inside this batch
@@ -135,12 +138,9 @@ func (s *state) onFollow(sent Position, f Followed, hs []batch.Header) error {
 	return s.onLeaderStart(f.LogStart)
 }
 
-// endsUnverifiedAt reports whether a log ends at its leader's log start, and may have diverged before it (T12). The
-// leader has no epochs there, so it accepts any. Discarded records would then remain in the follower's producer state,
-// and in its first segment, from which a rollback of the log start would serve them.
-func (s *state) endsUnverifiedAt(leaderStart tiers.Offset) bool {
-	end := s.local.LogEnd()
-	return end == leaderStart && s.local.LogStart() < end && s.matched < end && !s.id.inSync() && !s.sealed()
+// unchecked reports whether a classic follower has records that this epoch's leader has yet to accept as its own.
+func (s *state) unchecked() bool {
+	return !s.checked && !s.id.Leads() && !s.sealed() && s.local.LogStart() < s.local.LogEnd()
 }
 
 // appendFollowed appends the leader's batches and rolls segments by the leader's rules, because

@@ -75,6 +75,7 @@ type state struct {
 	matched             tiers.Offset // the leader is known to have the same records below it, as durably as required
 	hidden              tiers.Offset // the high watermark before hideUnproven, for an opening leader
 	contestedEnd        tiers.Offset // a truncation below it keeps a copy, because an accepted loss asks for one
+	checked             bool         // the leader has answered a fetch without finding a divergence
 	blank               bool         // the log has none of the leader's records, and must get its starting state from it
 	doubt               doubt
 	lastBatch           string // see Position.LastBatch

@@ -48,8 +48,9 @@ func (s *state) earlier(o opening, first tiers.EpochStart) (_ tiers.Lineage, gue
 func (s *state) epochEvidence(o opening, known tiers.Lineage) (plan.UnknownEpochs, error) {
 	evidence, first := plan.UnknownEpochs{LogStart: s.id.LogStart, Known: known}, known[0]
 	for row := range s.index().All() {
-		if plan.IsInterrupted(row) { // only committed records are uploaded
-			evidence.Others = append(evidence.Others, plan.EpochWitness{Lineage: row.Epochs, Committed: row.End})
+		if plan.IsInterrupted(row) {
+			witness := plan.EpochWitness{Lineage: row.Epochs, Committed: row.End}
+			evidence.Interrupted = append(evidence.Interrupted, witness)
 		}
 	}
 	if _, evicted := plan.NewestSegment(s.index(), first.Start); !evicted || s.catalog.Invalid() != nil {
@@ -96,7 +97,7 @@ func (s *state) settleEpochs(o opening, uncompared bool) error {
 		return err
 	}
 	evidence.LogStart = max(evidence.LogStart, s.local.LogStart())
-	evidence.Others, evidence.Silent = append(evidence.Others, replicas...), silent
+	evidence.Replicas, evidence.Silent = replicas, silent
 	lineage, contested := evidence.Guess()
 	if len(contested) > 0 && unreached != nil {
 		return tiers.E(tiers.TimedOut, "open", s.place, "ask for the leader epochs of offsets [%d,%d): %w; stop that "+
@@ -139,16 +140,16 @@ func (s *state) askForEpochs(o opening) (replicas []plan.EpochWitness, silent []
 // epochs.
 func (s *state) checkContested(o opening, contested []plan.ContestedEpoch, answered bool) error {
 	reopen := fmt.Sprintf("strandline topic reopen %s/%d", s.id.Name.Topic, s.id.Name.Partition)
-	held := "may have them, but its replica is offline or runs an earlier release: start or upgrade that node and " +
-		"run `" + reopen + "`, or"
+	held := "may have them, but its replica is offline or runs an earlier release: upgrade or start that node, " +
+		"with an empty disk if that is lost, and run `" + reopen + "`, or"
 	if answered {
-		held = "has uncommitted records there, which an election may have discarded:"
+		held = "has records there that it does not know to be committed, and that an election may have discarded:"
 	}
 	for _, c := range contested {
 		if lost := lostRecords(c.From, c.End); !o.deps.accepts(lost) {
 			return refuse(tiers.E(tiers.StorageFailed, "open", s.place, "the bucket and this disk have neither the "+
 				"records nor the leader epochs of offsets [%d,%d); node %d %s give up these offsets with "+
-				"`%s --accept-loss`, and it sets its copy aside", c.From, c.End, c.Holder, held, reopen), lost)
+				"`%s --accept-loss`, which sets any copy aside", c.From, c.End, c.Holder, held, reopen), lost)
 		}
 	}
 	return nil

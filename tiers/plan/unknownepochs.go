@@ -3,8 +3,8 @@ package plan
 // A replica can lack the leader epochs of its earliest offsets, because it has lost its checkpoint, or because a
 // rollback has undone a trim (R22). Logs that have the same epoch are equal up to its start (B4), so any copy with the
 // first epoch that this one knows proves the earlier ones. Without such a copy, committed records are the best
-// evidence, as in a rebuild: only an unclean election discards them, and only a later epoch shows that. Uncommitted
-// records prove nothing, because every election discards some.
+// evidence, as in a rebuild: only an unclean election discards them, and only a later epoch shows that. Records
+// above a replica's high watermark prove nothing, because any election can have discarded them.
 
 import (
 	"cmp"
@@ -51,10 +51,12 @@ func (w EpochWitness) before(next tiers.EpochStart) EpochWitness {
 // UnknownEpochs is the evidence about the offsets from the log start up to the first known epoch.
 type UnknownEpochs struct {
 	LogStart tiers.Offset
-	Known    tiers.Lineage  // not empty
-	Uploaded EpochWitness   // the uploaded log
-	Others   []EpochWitness // replicas and interrupted uploads
-	Silent   []tiers.NodeID // the replicas that have not answered
+	Known    tiers.Lineage // not empty
+	Uploaded EpochWitness  // the uploaded log
+	// Interrupted has the unfinished uploads, whose records were committed too.
+	Interrupted []EpochWitness
+	Replicas    []EpochWitness
+	Silent      []tiers.NodeID // the replicas that have not answered
 }
 
 // ContestedEpoch is a range whose epochs no copy proves, although a replica may have records there.
@@ -98,7 +100,11 @@ func (u UnknownEpochs) Guess() (lineage tiers.Lineage, contested []ContestedEpoc
 
 // continuing returns the witnesses that continue the uploaded log, with the newest last.
 func (u UnknownEpochs) continuing(uploaded EpochWitness) (out []EpochWitness) {
-	for _, w := range u.Others {
+	witnesses := u.Interrupted
+	if len(u.Silent) == 0 { // a silent replica may show that an election has discarded their records
+		witnesses = slices.Concat(witnesses, u.Replicas)
+	}
+	for _, w := range witnesses {
 		w = w.before(u.Known[0])
 		if len(w.Lineage) == 0 || w.Committed <= uploaded.Committed || w.Lineage.Last() < uploaded.Lineage.Last() {
 			continue
@@ -123,7 +129,7 @@ func (u UnknownEpochs) holder(r Range, preceding tiers.LeaderEpoch) (tiers.NodeI
 	if len(u.Silent) > 0 {
 		return u.Silent[0], true
 	}
-	for _, w := range u.Others {
+	for _, w := range u.Replicas {
 		if end := min(r.End, w.End); r.From < end && w.Lineage.EpochFor(end-1) >= max(preceding, 0) {
 			return w.Node, true
 		}

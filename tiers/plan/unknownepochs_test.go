@@ -53,6 +53,10 @@ func TestUnknownEpochsComeFromCommittedRecords(t *testing.T) {
 		},
 		"committed records":   {others: []EpochWitness{replica(40, 40, 1, 0, 3, 30)}, want: "{1:0, 3:30, 5:50} []"},
 		"an uncommitted tail": {others: []EpochWitness{replica(30, 40, 1, 0)}, want: "{1:0, 5:30} [{{30 50} 5 2}]"},
+		"committed records and a stopped replica": {
+			change: func(u *UnknownEpochs) { u.Silent = []tiers.NodeID{3} },
+			others: []EpochWitness{replica(50, 50, 1, 0)}, want: "{1:0, 5:20} [{{20 50} 5 3}]",
+		},
 		"uploads up to the known epoch, and a stopped replica": {
 			change: func(u *UnknownEpochs) { u.Uploaded.Committed, u.Silent = 60, []tiers.NodeID{3} },
 			want:   "{1:0, 5:50} []",
@@ -72,7 +76,7 @@ func TestUnknownEpochsComeFromCommittedRecords(t *testing.T) {
 		},
 	} {
 		u := UnknownEpochs{Known: epochsAt(5, 50), Uploaded: EpochWitness{Lineage: epochsAt(1, 0), Committed: 20}}
-		u.Others = c.others
+		u.Replicas = c.others
 		if c.change != nil {
 			c.change(&u)
 		}

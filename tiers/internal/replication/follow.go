@@ -57,7 +57,8 @@ func StartAfterRemote(ctx context.Context, latest view.Source, cache *remote.Cac
 	}
 	seg, ok := x.ByEpochOffset(b.Epoch, b.LocalLogStart-1)
 	if !ok {
-		return later("no remote segment holds offset %d of epoch %d, which precedes the leader's local log", b.LocalLogStart-1, b.Epoch)
+		return later("no remote segment holds offset %d of epoch %d, which precedes the leader's local log; if "+
+			"`strandline status` shows that offset as unreadable, follow its advice", b.LocalLogStart-1, b.Epoch)
 	}
 	meta, err := cache.Meta(ctx, seg)
 	if err != nil {
