@@ -21,7 +21,7 @@ func (m *machine) removeFiles(pattern string) {
 }
 
 // forgetTrims leaves stopped nodes as a trim by 0.6.0 does, without the epochs below their log start.
-func (w *world) forgetTrims(machines ...*machine) {
+func forgetTrims(machines ...*machine) {
 	for _, m := range machines {
 		m.removeFiles("integrity-checkpoint")
 	}
@@ -64,7 +64,7 @@ func TestUndoneTrimReturnsTheRecordsOfEveryEpoch(t *testing.T) {
 					p, older := w.trimAfterAnElection(a, b)
 					w.restoreSharedStores(older)
 					for _, i := range forgetful {
-						w.forgetTrims(w.machines[i])
+						forgetTrims(w.machines[i])
 					}
 					if !recovers {
 						w.startInTurn(0, 1, 2)
@@ -85,7 +85,7 @@ func TestFollowerTakesTheEpochsOfAnUndoneTrimFromItsLeader(t *testing.T) {
 		p, older := w.trimAfterAnElection(b, a)
 		w.elect(p, a)
 		w.restoreSharedStores(older)
-		w.forgetTrims(a, b)
+		forgetTrims(a, b)
 		w.recoverAndStartAll(a)
 		w.equal(w.awaitLeader(p).Identity().Node, a.nodeID())
 		w.awaitInSync(p, a, b)
@@ -111,7 +111,7 @@ func TestUndoneTrimRevivesNoDiscardedRecord(t *testing.T) {
 				w.restoreSharedStores(older)
 				want := "offsets [1,2) of t-0 are unreadable"
 				if forgets {
-					w.forgetTrims(a)
+					forgetTrims(a)
 					want = "nor the leader epochs of offsets [1,2); node 3 has records there"
 				}
 				w.recoverAndStartAll(a)
@@ -207,7 +207,7 @@ func TestUndoneTrimTakesNoCommittedRecordsWhileAReplicaIsStopped(t *testing.T) {
 		checked(w.awaitLeader(p).DeleteRecords(w.ctx, 2))(w)
 		w.await("the deletion", func() bool { return !a.stores("replacement") })
 		w.restoreSharedStores(older)
-		w.forgetTrims(a)
+		forgetTrims(a)
 		w.applyRecover(recoverOn(a, nil))
 		w.own.setLost(false)
 		w.startInTurn(0, 2)
@@ -225,7 +225,7 @@ func TestUndoneTrimAwaitsAStoppedReplica(t *testing.T) {
 			directed(t, func(w *world, a, b, c *machine) {
 				p, older := w.trimAfterAnElection(a, b)
 				w.restoreSharedStores(older)
-				w.forgetTrims(a)
+				forgetTrims(a)
 				w.applyRecover(recoverOn(a, nil))
 				w.own.setLost(false)
 				w.startNodes(a, c)
@@ -270,7 +270,7 @@ func TestUndoneTrimKeepsTheEpochsOfLaterRecords(t *testing.T) {
 		w.produce(p, "last")
 		w.require(!a.stores("first epoch"), "the segment was not evicted")
 		w.restoreSharedStores(older)
-		w.forgetTrims(a)
+		forgetTrims(a)
 		w.recoverAndStartAll(a)
 		w.sleep(time.Minute)
 		checked(w.awaitLeader(p).Verify(w.ctx, 0, true))(w)
@@ -297,7 +297,7 @@ func TestUndoneTrimReturnsTheCommittedRecordsOfAnEarlierEpoch(t *testing.T) {
 				checked(w.awaitLeader(p).DeleteRecords(w.ctx, 2))(w)
 				w.await("the deletion", func() bool { return !a.stores("committed") })
 				w.restoreSharedStores(older)
-				w.forgetTrims(a)
+				forgetTrims(a)
 				if recovers {
 					w.recoverAndStartAll(a)
 				} else {
@@ -330,7 +330,7 @@ func TestUndoneTrimFinishesAnInterruptedUpload(t *testing.T) {
 		checked(w.awaitLeader(p).DeleteRecords(w.ctx, 2))(w)
 		w.await("the deletion", func() bool { return !a.stores("stored") && !b.stores("stored") })
 		w.restoreSharedStores(older)
-		w.forgetTrims(a, b)
+		forgetTrims(a, b)
 		w.startInTurn(0, 1, 2)
 		w.wantValues(p, "old", "stored", "kept")
 	})
@@ -341,7 +341,7 @@ func TestUndoneTrimMakesNoElectionLookUnclean(t *testing.T) {
 	directed(t, func(w *world, a, b, c *machine) {
 		p, older := w.trimAfterAnElection(a, b, c)
 		w.restoreSharedStores(older)
-		w.forgetTrims(a)
+		forgetTrims(a)
 		w.applyRecover(recoverOn(a, nil))
 		w.own.setLost(false)
 		w.startInTurn(0, 1)

@@ -19,7 +19,7 @@ func TestUndoneTrims(t *testing.T) {
 	for seed := first; seed < first+count; seed++ {
 		t.Run(fmt.Sprint("seed-", seed), func(t *testing.T) {
 			directed(t, func(w *world, _, _, _ *machine) {
-				(&trimStory{noticedStory: noticedStory{world: w, draw: newDice(seed, 0)}}).play()
+				(&trimStory{world: w, draw: newDice(seed, 0)}).play()
 			})
 		})
 	}
@@ -47,7 +47,7 @@ func (s *trimStory) play() {
 	for _, m := range s.replicas {
 		if !s.draw.oneIn(3) {
 			s.note("%s forgets its trims", m.name)
-			s.forgetTrims(m)
+			forgetTrims(m)
 		}
 	}
 	survivors := s.survivors()
