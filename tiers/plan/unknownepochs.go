@@ -81,7 +81,8 @@ func (u UnknownEpochs) Guess() (lineage tiers.Lineage, contested []ContestedEpoc
 		if n := len(contested); n > 0 {
 			contested[n-1].End = min(contested[n-1].End, log.Committed)
 		}
-		if unknown := (Range{log.Committed, first.Start}); unknown.From < unknown.End && log.Lineage.Last() < first.Epoch {
+		unknown := Range{max(log.Committed, u.LogStart), first.Start}
+		if unknown.From < unknown.End && log.Lineage.Last() < first.Epoch {
 			holder, held := u.holder(unknown, log.Lineage.Last())
 			if held {
 				contested = append(contested, ContestedEpoch{unknown, first.Epoch, holder})

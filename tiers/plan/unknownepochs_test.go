@@ -2,7 +2,10 @@ package plan
 
 import (
 	"fmt"
+	"slices"
 	"testing"
+
+	"pgregory.net/rapid"
 
 	"github.com/strandline-io/strandline/tiers"
 )
@@ -103,4 +106,42 @@ func TestLogYieldsOnlyTheEpochsOfAnAcceptedLoss(t *testing.T) {
 			t.Errorf("%s: got %s, want %s", name, got, c.want)
 		}
 	}
+}
+
+// A lineage that is invalid, or that changes a known epoch, would keep the log closed for good.
+func TestGuessIsValidAndKeepsTheKnownEpochs(t *testing.T) {
+	lineages := rapid.Custom(func(t *rapid.T) (l tiers.Lineage) {
+		next := tiers.EpochStart{Epoch: -1, Start: -1}
+		for range rapid.IntRange(1, 4).Draw(t, "epochs") {
+			next.Epoch += tiers.LeaderEpoch(rapid.IntRange(1, 3).Draw(t, "epoch"))
+			next.Start += tiers.Offset(rapid.IntRange(1, 6).Draw(t, "start"))
+			l = append(l, next)
+		}
+		return l
+	})
+	witnesses := rapid.Custom(func(t *rapid.T) EpochWitness {
+		committed := tiers.Offset(rapid.IntRange(0, 24).Draw(t, "committed"))
+		end := committed + tiers.Offset(rapid.IntRange(0, 4).Draw(t, "uncommitted"))
+		return EpochWitness{Lineage: lineages.Draw(t, "lineage").TruncateEnd(end), Committed: committed, End: end}
+	})
+	rapid.Check(t, func(t *rapid.T) {
+		known := lineages.Draw(t, "known")
+		u := UnknownEpochs{
+			LogStart: tiers.Offset(rapid.IntRange(0, 3).Draw(t, "log start")), Known: known[len(known)/2:],
+			Uploaded:    witnesses.Draw(t, "uploaded"),
+			Interrupted: rapid.SliceOfN(witnesses, 0, 1).Draw(t, "interrupted"),
+			Replicas:    rapid.SliceOfN(witnesses, 0, 3).Draw(t, "replicas"),
+			Silent:      make([]tiers.NodeID, rapid.IntRange(0, 1).Draw(t, "silent")),
+		}
+		got, contested := u.Guess()
+		if got.Valid() != nil || !slices.Equal(got.TruncateStart(u.Known[0].Start), u.Known) {
+			t.Fatalf("got %s from %s", got, u.Known)
+		}
+		for _, c := range contested {
+			whole := tiers.Lineage{{Epoch: c.Epoch, Start: c.From}}
+			if c.From < u.LogStart || c.End > u.Known[0].Start || !slices.Equal(got.Slice(c.From, c.End), whole) {
+				t.Fatalf("%s does not have the contested range %v", got, c)
+			}
+		}
+	})
 }
