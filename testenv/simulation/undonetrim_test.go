@@ -120,6 +120,9 @@ func TestUndoneTrimRevivesNoDiscardedRecord(t *testing.T) {
 				w.require(c.stores("discarded") == forgets, "only the epochs or the operator may discard the record")
 
 				w.must(a.admin().Reopen(w.ctx, "t", 0, true))
+				if forgets { // otherwise c's fetch could come before it has read that it must keep a copy
+					a.awaitLogged("beginning new leader epochs to reopen partitions")
+				}
 				w.wantFromEachLeader(p, []*machine{a, c, a}, atOffsets(0, "old"), atOffsets(2, "kept"))
 				w.require(c.stores("discarded") == forgets, "a record that nothing refutes must be set aside")
 			})

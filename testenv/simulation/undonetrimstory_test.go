@@ -62,7 +62,21 @@ func (s *trimStory) play() {
 	for _, record := range survivors {
 		s.require(slices.Contains(served, record), "%q is lost: %q", record, served)
 	}
+	s.spreadLogStart()
 	s.wantFromEachLeader(s.log, slices.Concat(s.replicas, s.replicas), served)
+}
+
+// spreadLogStart follows docs/reference/recovery.md for the replicas that have kept a trim.
+func (s *trimStory) spreadLogStart() {
+	start := s.awaitLeader(s.log).View().LogStart
+	for _, m := range s.replicas {
+		s.await(m.name+" to be in sync", func() bool { return m.inSync(s.log.row()) })
+		if checked(m.broker().ReplicaByID(s.log.id().Topic, 0))(s.world).View().LogStart > start {
+			s.leaderOf(s.log).upload(s.log)
+			s.stopNodes(m)
+			s.startNodes(m)
+		}
+	}
 }
 
 // survivors returns the records that were not trimmed, and are on a disk.
