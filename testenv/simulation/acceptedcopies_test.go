@@ -35,9 +35,18 @@ func (w *world) corruptObject(prefix, value string) {
 	}
 }
 
+// verifyDeeply verifies p, once the check that follows a recovery is not doing so.
+func (w *world) verifyDeeply(p *partition) {
+	w.retry("verifying "+p.String(), func() error {
+		_, err := w.awaitLeader(p).Verify(w.ctx, 0, true)
+		w.require(err == nil || tiers.KindOf(err) == tiers.Conflict, "%v", err)
+		return err
+	})
+}
+
 // acceptDamage finds the damage of p, and accepts its loss.
 func (w *world) acceptDamage(p *partition) {
-	checked(w.awaitLeader(p).Verify(w.ctx, 0, true))(w)
+	w.verifyDeeply(p)
 	w.require(len(w.awaitLeader(p).Damage()) > 0, "no damage was found")
 	w.must(w.leaderOf(p).admin().Reopen(w.ctx, "t", 0, true))
 }
@@ -229,7 +238,7 @@ func TestAcceptingALossAwaitsANodeThatIsStarting(t *testing.T) {
 	directed(t, func(w *world, a, b, _ *machine) {
 		p := w.anaOnBoth(settings{"remote.storage.enable": "false"}, a, b)
 		a.corruptValue(anaRecord)
-		checked(w.awaitLeader(p).Verify(w.ctx, 0, true))(w)
+		w.verifyDeeply(p)
 		w.editNodes(func(nodes []map[string]any) []map[string]any {
 			nodes[1]["renewed"], nodes[1]["lease_ns"] = time.Now(), lease
 			return nodes
@@ -328,7 +337,7 @@ func TestAcceptingALossTakesBatchesFromAReplicaThatIsOutOfSync(t *testing.T) {
 		w.produce(p, "only on a", "last")
 		a.corruptValue(anaRecord)
 		a.corruptValue("only on a")
-		checked(w.awaitLeader(p).Verify(w.ctx, 0, true))(w)
+		w.verifyDeeply(p)
 		w.startNodes(b)
 		w.acceptDamage(p)
 		w.elect(p, b)

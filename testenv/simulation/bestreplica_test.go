@@ -281,7 +281,7 @@ func TestDamageOfAnElectedReplicaNeedsASecondRequest(t *testing.T) {
 		for _, key := range w.bucket.Keys("topics/")[:2] { // those of the first segment
 			w.must(w.bucket.Delete(w.ctx, key))
 		}
-		checked(w.awaitLeader(p).Verify(w.ctx, 0, true))(w)
+		w.verifyDeeply(p)
 		w.equal(len(w.awaitLeader(p).Damage()), 1)
 		w.startNodes(a)
 		w.elect(p, a)

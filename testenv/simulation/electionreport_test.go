@@ -64,7 +64,7 @@ func TestAcceptingALossWithoutALeaderOnlyElects(t *testing.T) {
 		w.must(containing(checked(a.conditions())(w), "offsets [2,3) of t-0 are unreadable",
 			"node 3 has not started since the recovery", "start one with its ID"))
 		w.startInTurn(2)
-		checked(w.awaitLeader(p).Verify(w.ctx, 0, true))(w)
+		w.verifyDeeply(p)
 		w.wantValues(p, "old", "shared", "last")
 	})
 }
@@ -114,7 +114,7 @@ func TestAcceptingALossSparesAnUnseenRangeOfAStoppedReplica(t *testing.T) {
 		w.must(a.admin().Reopen(w.ctx, "t", 0, true))
 		w.await("the report of the range", func() bool { return a.shows("records-unreadable") })
 		w.startInTurn(1)
-		checked(w.awaitLeader(p).Verify(w.ctx, 0, true))(w)
+		w.verifyDeeply(p)
 		w.wantValues(p, "old", "corrupt", "last")
 	})
 }
@@ -176,7 +176,7 @@ func TestAcceptingALossOfTheTailTrimsNoEarlierHole(t *testing.T) {
 		w.must(containing(checked(a.conditions())(w), "offsets [0,1) of t-0 are unreadable"))
 
 		w.startInTurn(1)
-		checked(w.awaitLeader(p).Verify(w.ctx, 0, true))(w)
+		w.verifyDeeply(p)
 		w.wantValues(p, "first", "second")
 	})
 }

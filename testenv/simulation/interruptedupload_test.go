@@ -51,7 +51,7 @@ func (w *world) wantContinued(p *partition, values ...string) {
 	w.produce(p, "next")
 	w.sleep(2 * time.Minute)
 	w.wantValues(p, append(values, "next")...)
-	checked(w.awaitLeader(p).Verify(w.ctx, 0, true))(w)
+	w.verifyDeeply(p)
 	w.equal(len(w.awaitLeader(p).Damage()), 0)
 }
 

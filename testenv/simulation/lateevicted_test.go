@@ -229,7 +229,7 @@ func TestAcceptingALostPrefixSparesWhatTheLeaderCannotCopy(t *testing.T) {
 			return containing(a.admin().Reopen(w.ctx, "t", 0, true), "node 2 has records", "cannot add", "drain 1`")
 		})
 		checked(a.admin().Drain(w.ctx, a.id))(w)
-		checked(w.awaitLeader(p).Verify(w.ctx, 0, true))(w)
+		w.verifyDeeply(p)
 		w.stopNodes(a)
 		w.must(a.currentDisk().RemoveAll(a.glob("*-0")[0]))
 		w.startNodes(a)

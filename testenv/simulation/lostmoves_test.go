@@ -406,7 +406,7 @@ func TestMoveKeepsTheOnlyCopyOfALostUpload(t *testing.T) {
 			w.startNodes(b)
 			w.sleep(time.Minute)
 			w.require(c.shows("records-unreadable"), "the status hides the gap")
-			checked(w.awaitLeader(p).Verify(w.ctx, 0, true))(w)
+			w.verifyDeeply(p)
 			w.wantValues(p, "old", "middle", "new")
 		})
 	}

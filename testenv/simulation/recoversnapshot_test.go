@@ -52,7 +52,7 @@ func TestRecordsAfterAGapAreNotReportedAsUnreadable(t *testing.T) {
 		w.must(containing(planText(w.applyRecover(recoverOn(m, backup))), "offsets [1,2)"))
 		w.startNodes(m)
 		w.sleep(2 * time.Minute)
-		checked(w.awaitLeader(p).Verify(w.ctx, 0, true))(w)
+		w.verifyDeeply(p)
 		var unreadable []string
 		for _, d := range w.awaitLeader(p).Damage() {
 			unreadable = append(unreadable, fmt.Sprintf("[%d,%d)", d.From, d.End))

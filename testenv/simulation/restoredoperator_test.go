@@ -65,7 +65,7 @@ func (w *world) keysAfterRepair(p *partition) map[tiers.Offset]string {
 		return records
 	}
 	w.note("verifying %s", p)
-	checked(w.awaitLeader(p).Verify(w.ctx, 0, true))(w)
+	w.verifyDeeply(p)
 	return w.keys(p.topic.name)
 }
 

@@ -276,7 +276,7 @@ func TestUndoneTrimKeepsTheEpochsOfLaterRecords(t *testing.T) {
 		forgetTrims(a)
 		w.recoverAndStartAll(a)
 		w.sleep(time.Minute)
-		checked(w.awaitLeader(p).Verify(w.ctx, 0, true))(w)
+		w.verifyDeeply(p)
 		w.must(containing(checked(a.conditions())(w), "offsets [2,3) of t-0 are unreadable"))
 		w.acceptDamage(p)
 		w.wantRecords(p, atOffsets(0, "old", "first epoch"), atOffsets(3, "last"))
@@ -308,7 +308,7 @@ func TestUndoneTrimReturnsTheCommittedRecordsOfAnEarlierEpoch(t *testing.T) {
 					(&noticedStory{world: w, draw: newDice(1, 0)}).followAdvice()
 				}
 				w.sleep(time.Minute)
-				checked(w.awaitLeader(p).Verify(w.ctx, 0, true))(w)
+				w.verifyDeeply(p)
 				w.wantFromEachLeader(p, []*machine{a, b}, atOffsets(0, "old", "committed", "kept"))
 			})
 		})
