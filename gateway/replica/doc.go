@@ -35,6 +35,8 @@
 //     the followers copy its result. What a running replica has of a compacted log is set aside.
 //   - T12: A follower whose log ends at the leader's log start at its first fetch in an epoch begins
 //     again, because the leader cannot tell whether it has diverged.
+//   - T13: A follower whose log start is above its leader's, as after a rollback, lowers it before its
+//     first fetch. Otherwise the trim would take effect again when it leads.
 //
 // # Overlapping syncs
 //

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway"
+	admin "github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -372,4 +373,84 @@ func TestLeaderWithoutEpochsOpensBesideAnUnreachableFollower(t *testing.T) {
 		w.startInTurn(1, 0)
 		w.wantValues(p, "old", "next")
 	})
+}
+
+// Neither the bucket nor b's disk has a trimmed record, so b opens with the higher log start.
+func TestFollowerUndoesATrimWithItsLeader(t *testing.T) {
+	for _, remote := range []string{"true", "false"} {
+		t.Run("tiered "+remote, func(t *testing.T) {
+			directed(t, func(w *world, a, b, _ *machine) {
+				p := w.createOn("t", settings{"min.insync.replicas": "1", "remote.storage.enable": remote}, a, b)
+				w.awaitInSync(p, a, b)
+				older := w.stores().clone()
+				w.stopNodes(b)
+				w.produce(p, "returns")
+				w.produce(p, "kept")
+				checked(w.awaitLeader(p).DeleteRecords(w.ctx, 1))(w)
+				w.startNodes(b)
+				w.awaitInSync(p, a, b)
+				w.restoreSharedStores(older)
+				w.recoverAndStartAll(a)
+				w.equal(w.awaitLeader(p).Identity().Node, a.nodeID())
+				w.wantFromEachLeader(p, []*machine{b, a}, atOffsets(0, "returns", "kept"))
+			})
+		})
+	}
+}
+
+// The leader has kept the trim, so repeating that removes nothing there. b still has the record.
+func TestRepeatedTrimHoldsOnEveryReplica(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p := w.createOn("t", settings{"min.insync.replicas": "1"}, a, b)
+		w.awaitInSync(p, a, b)
+		older := w.stores().clone()
+		w.produce(p, "removed")
+		a.upload(p)
+		w.produce(p, "kept")
+		checked(w.awaitLeader(p).DeleteRecords(w.ctx, 1))(w)
+		w.await("the deletion", func() bool { return !a.stores("removed") })
+		w.restoreSharedStores(older)
+		w.recoverAndStartAll(a)
+		w.awaitInSync(p, a, b)
+		w.equal(w.awaitLeader(p).View().LogStart, 1)
+
+		checked(a.admin().Trim(w.ctx, "t", 0, admin.Trim{To: new(admin.Position(1)), Confirm: true}))(w)
+		w.stopNodes(a)
+		w.awaitInSync(p, b)
+		w.stopNodes(b)
+		w.startNodes(b)
+		w.equal(w.awaitLeader(p).View().LogStart, 1)
+	})
+}
+
+// b crashes before it learns that its record is committed. Nothing was trimmed, and no copy shows another history.
+func TestLostEpochsGiveUpNoAcknowledgedRecord(t *testing.T) {
+	for _, restarts := range []bool{false, true} {
+		t.Run(fmt.Sprint("restarts ", restarts), func(t *testing.T) {
+			directed(t, func(w *world, a, b, _ *machine) {
+				p := w.createOld(settings{}, a, b)
+				older := w.stores().clone()
+				w.produce(p, "acknowledged")
+				w.crashNodes(b)
+				w.awaitInSync(p, a)
+				a.upload(p)
+				a.evictAll(p)
+				w.must(a.configure(p, settings{"local.retention.bytes": "-2"}))
+				w.stopNodes(a)
+				w.startNodes(a)
+				w.produce(p, "last")
+				w.restoreSharedStores(older)
+				a.removeFiles("*-checkpoint")
+				w.applyRecover(recoverOn(a, nil))
+				w.own.setLost(false)
+				if restarts { // the checkpoint then begins late, as after a trim
+					w.startInTurn(0)
+					w.stopNodes(a)
+				}
+				w.startNodes(w.machines...)
+				w.sleep(time.Minute)
+				w.wantFromEachLeader(p, []*machine{a, b}, atOffsets(0, "old", "acknowledged", "last"))
+			})
+		})
+	}
 }

@@ -31,6 +31,9 @@ type trimStory struct {
 	replicas []*machine
 	values   []string // of the last history, by offset
 	start    int      // its log start
+
+	diverged *machine // has kept a discarded record below its log start, as under 0.6.0; may be nil
+	hiddenAt int      // the offset of that record
 }
 
 func (s *trimStory) play() {
@@ -41,50 +44,51 @@ func (s *trimStory) play() {
 	s.awaitInSync(s.log, s.replicas...)
 	older := s.stores().clone()
 	s.change(3 + s.draw.below(6))
-	s.trim()
+	if s.draw.oneIn(3) {
+		s.trimOverDivergence()
+	} else {
+		s.trim()
+	}
 	s.change(s.draw.below(3))
 	s.restoreSharedStores(older)
 	for _, m := range s.replicas {
-		if !s.draw.oneIn(3) {
+		if !s.draw.oneIn(3) || m == s.diverged {
 			s.note("%s forgets its trims", m.name)
 			forgetTrims(m)
 		}
+		if s.draw.oneIn(6) {
+			s.note("%s loses its leader epochs", m.name)
+			m.removeFiles("leader-epoch-checkpoint")
+		}
 	}
-	survivors := s.survivors()
+	survivors, history := s.survivors(), atOffsets(0, s.values...)
+	if s.diverged != nil && !s.isOnADisk(s.values[s.hiddenAt]) { // no copy need show that it was discarded
+		history = append(history, atOffsets(int64(s.hiddenAt), "discarded")...)
+	}
 
 	s.recoverAndStartAll(pick(s.draw, s.machines))
 	s.followAdvice()
 	s.passStatus(func(string) bool { return true })
 	served := s.consume(s.log, 0)
 	for _, record := range served {
-		s.require(slices.Contains(atOffsets(0, s.values...), record), "%q was discarded: %q", record, served)
+		s.require(slices.Contains(history, record), "%q was discarded: %q", record, served)
 	}
 	for _, record := range survivors {
 		s.require(slices.Contains(served, record), "%q is lost: %q", record, served)
 	}
-	s.spreadLogStart()
 	s.wantFromEachLeader(s.log, slices.Concat(s.replicas, s.replicas), served)
-}
-
-// spreadLogStart follows docs/reference/recovery.md for the replicas that have kept a trim.
-func (s *trimStory) spreadLogStart() {
-	start := s.awaitLeader(s.log).View().LogStart
-	for _, m := range s.replicas {
-		s.await(m.name+" to be in sync", func() bool { return m.inSync(s.log.row()) })
-		if checked(m.broker().ReplicaByID(s.log.id().Topic, 0))(s.world).View().LogStart > start {
-			s.leaderOf(s.log).upload(s.log)
-			s.stopNodes(m)
-			s.startNodes(m)
-		}
-	}
 }
 
 // survivors returns the records that were not trimmed, and are on a disk.
 func (s *trimStory) survivors() []string {
 	return slices.DeleteFunc(atOffsets(int64(s.start), s.values[s.start:]...), func(record string) bool {
 		_, value, _ := strings.Cut(record, ": ")
-		return !slices.ContainsFunc(s.replicas, func(m *machine) bool { return m.stores(value) })
+		return !s.isOnADisk(value)
 	})
+}
+
+func (s *trimStory) isOnADisk(value string) bool {
+	return slices.ContainsFunc(s.replicas, func(m *machine) bool { return m.stores(value) })
 }
 
 func (s *trimStory) change(steps int64) {
@@ -138,4 +142,25 @@ func (s *trimStory) trim() {
 	s.note("trimming to %d", s.start)
 	checked(s.awaitLeader(s.log).DeleteRecords(s.ctx, tiers.Offset(s.start)))(s.world)
 	s.sleep(lease)
+}
+
+// trimOverDivergence replaces the leader, and trims the log to the end of its discarded record.
+func (s *trimStory) trimOverDivergence() {
+	s.startNodes(s.where(false)...)
+	s.awaitInSync(s.log, s.replicas...)
+	s.diverged, s.hiddenAt = s.leaderOf(s.log), len(s.values)
+	next := pick(s.draw, slices.DeleteFunc(slices.Clone(s.replicas), func(m *machine) bool { return m == s.diverged }))
+	s.discard(s.diverged, next)
+	s.add()
+	if s.draw.oneIn(3) {
+		next.upload(s.log)
+	}
+	s.add()
+	s.start = s.hiddenAt + 1
+	s.note("trimming to %d, where the log of %s ends", s.start, s.diverged.name)
+	checked(s.awaitLeader(s.log).DeleteRecords(s.ctx, tiers.Offset(s.start)))(s.world)
+	s.diverged.followAsReleased(next, tiers.Offset(s.start))
+	s.startNodes(s.diverged)
+	s.await("the former leader to be in sync", func() bool { return s.diverged.inSync(s.log.row()) })
+	s.sleep(lease) // for it to apply the trim
 }

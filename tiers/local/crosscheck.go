@@ -132,12 +132,14 @@ func (f logDir) batchesEnd(name string, base tiers.Offset, dense bool) (next tie
 // it would delete. A rewrite always has a batch from its last source segment.
 func (f logDir) resumeSwap(base, end tiers.Offset, entries []fs.DirEntry) error {
 	name := path.Base(f.swapPath(base, end))
-	var sources []tiers.Offset
+	var sources, earlier []tiers.Offset
 	bounded := false
 	for _, e := range entries {
 		if o, suffix, ok := parseName(e.Name()); ok && suffix == logSuffix {
 			if bounded = bounded || o == end; base <= o && o < end {
 				sources = append(sources, o)
+			} else if o < base {
+				earlier = append(earlier, o)
 			}
 		}
 	}
@@ -148,5 +150,19 @@ func (f logDir) resumeSwap(base, end tiers.Offset, entries []fs.DirEntry) error 
 	if !bounded || next == base || len(sources) > 0 && (!whole || next > end || next <= slices.Max(sources)) {
 		return f.setAside(name)
 	}
+	if len(sources) == 0 && len(earlier) == 1 && whole {
+		if err := f.setAsideOverlap(earlier[0], base); err != nil {
+			return err
+		}
+	}
 	return f.finishSwap(base, end)
+}
+
+// setAsideOverlap removes the first segment from the log if SwapFirst has replaced its batches from an offset on.
+func (f logDir) setAsideOverlap(first, from tiers.Offset) error {
+	name := fileName(first, logSuffix)
+	if next, _, err := f.batchesEnd(name, first, false); err != nil || next <= from {
+		return err
+	}
+	return f.setAside(name)
 }

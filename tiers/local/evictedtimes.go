@@ -61,11 +61,11 @@ func (l *Log) noteEvicted(n int) {
 // name other records.
 func (l *Log) forgetRemoved() error {
 	l.times = evictedTimes{}
-	if l.integrity.Times == l.times && l.integrity.Trimmed == (trimmedEpochs{}) {
+	if l.integrity.Times == l.times && l.integrity.Trimmed == (trimmedEpochs{}) && l.integrity.Forgotten == 0 {
 		return nil
 	}
 	next := l.integrity
-	next.Times, next.Trimmed = l.times, trimmedEpochs{}
+	next.Times, next.Trimmed, next.Forgotten = l.times, trimmedEpochs{}, 0
 	if err := l.o.Disk.ForDeletion(func() error { return l.writeState(integrityFile, next) }); err != nil {
 		return err
 	}

@@ -24,6 +24,8 @@ type integrity struct {
 
 	Times   evictedTimes  `json:"earlier_times,omitzero"`
 	Trimmed trimmedEpochs `json:"trimmed,omitzero"`
+
+	Forgotten tiers.Offset `json:"forgotten,omitempty"` // see Log.ForgottenBelow
 }
 
 // skip returns the first offset from o on that was not skipped on purpose.

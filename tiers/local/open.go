@@ -38,6 +38,8 @@ type opening struct {
 	decided bool          // ends is the lineage of the whole log
 	onDisk  []byte        // leader-epoch-checkpoint
 	kept    []byte        // producers of the history that was purged, as a snapshot
+
+	fellFrom tiers.Offset // the checkpointed log start if checkStart has lowered it, or 0
 }
 
 // Open opens or creates the log. After an unclean shutdown it scans the segments from the
@@ -62,6 +64,9 @@ func Open(o Options) (*Log, Recovery, error) {
 	p := &opening{Log: l, saved: saved, kept: saved.kept, rec: Recovery{TruncatedAt: tiers.NoOffset, Epoch: tiers.NoEpoch}}
 	if err = p.run(); err == nil {
 		err = p.findMissing()
+	}
+	if err == nil {
+		p.noteForgotten()
 	}
 	o.Disk.opened(p, err)
 	if err != nil {
@@ -237,7 +242,7 @@ func (p *opening) checkStart(first tiers.Offset) {
 	p.o.Log.Error("ignoring a log-start-offset-checkpoint entry that would hide records, because the control database "+
 		"has a lower log start; a recovery or a rollback has undone a trim or an expiry, or the file is corrupt",
 		"checkpoint_offset", p.saved.start, "log_start", known, "first_local_offset", first, "first_remote_offset", kept)
-	p.saved.start = known
+	p.fellFrom, p.saved.start = p.saved.start, known
 }
 
 // checkDurable calls Options.Short if end is below the recovery point.

@@ -9,6 +9,7 @@ package local
 // Open repeats step 3 of a committed swap and removes the files of an uncommitted one.
 
 import (
+	"errors"
 	"fmt"
 	"path"
 	"slices"
@@ -51,6 +52,32 @@ func (l *Log) Prepend(c *Cleaned) error {
 		return tiers.E(tiers.Conflict, op, l.place, "the local log no longer starts at offset %d", c.end)
 	}
 	return l.install(op, c, 0, 0)
+}
+
+// SwapFirst is Swap for a segment that has only the end of the first one, so that the local log begins later.
+func (l *Log) SwapFirst(c *Cleaned) error {
+	const op = "shorten the first segment"
+	if err := l.usable(op); err != nil {
+		return err
+	}
+	old := l.segs[0]
+	if len(l.segs) < 2 || c.seg.base <= old.base || c.end != l.segs[1].base {
+		return tiers.E(tiers.Conflict, op, l.place, "offsets [%d,%d) are not the end of that segment", c.seg.base, c.end)
+	}
+	producers, err := l.producersAt(l.segs[:1], c.seg.base)
+	if err == nil {
+		err = l.writeSnapshot(c.seg.base, producers.snapshot())
+	}
+	if err != nil {
+		return tiers.E(tiers.StorageFailed, op, l.place, "%w", err)
+	}
+	if err := l.install(op, c, 0, 1); err != nil {
+		return err
+	}
+	if err := errors.Join(l.removeFile(old.path(txnSuffix)), l.removeFile(old.path(snapshotSuffix))); err != nil {
+		return l.fail(op, err)
+	}
+	return nil
 }
 
 // install puts c in the place of l.segs[first:next].

@@ -64,3 +64,68 @@ func (p *opening) withTrimmed(l tiers.Lineage, first tiers.Offset) (tiers.Lineag
 	in, err := p.readIntegrity()
 	return in.Trimmed.before(l, began).TruncateStart(p.saved.start), err
 }
+
+// ForgottenBelow returns the offset below which the log has undone a trim whose leader epochs it had not kept, until
+// ConfirmEpochs. Its own batches there can be discarded ones (R23). The result is 0 if there are no such offsets.
+func (l *Log) ForgottenBelow() tiers.Offset {
+	if l.integrity.Forgotten <= l.LogStart() {
+		return 0
+	}
+	return l.integrity.Forgotten
+}
+
+// ConfirmEpochs records that the lineage has been compared with that of every other replica.
+func (l *Log) ConfirmEpochs() {
+	if l.integrity.Forgotten > 0 {
+		l.setForgotten(0)
+	}
+}
+
+// noteForgotten must precede the checkpoint of a fallen log start, after which no file would show the trim.
+func (p *opening) noteForgotten() {
+	below := p.fellFrom
+	if kept := p.integrity.Trimmed.before(nil, below); len(kept) > 0 {
+		below = kept[0].Start
+	}
+	if below > max(p.LogStart(), p.integrity.Forgotten) {
+		p.setForgotten(below)
+	}
+}
+
+// setForgotten only logs a failure, because a full disk must open. The file's next write makes up for it.
+func (l *Log) setForgotten(below tiers.Offset) {
+	l.integrity.Forgotten = below
+	if err := l.o.Disk.ForDeletion(func() error { return l.writeState(integrityFile, l.integrity) }); err != nil {
+		l.o.Log.Warn("failed to record which leader epochs await the other replicas", "err", err)
+	}
+}
+
+// KeepsTrim reports whether the log starts above an offset, and has no batch below its start. Open cannot tell that a
+// rollback has undone such a trim.
+func (l *Log) KeepsTrim(start tiers.Offset) bool {
+	return start < l.LogStart() && l.LogStart() <= l.segs[0].base
+}
+
+// LowerLogStart undoes a trim for which KeepsTrim holds. lineage replaces that of the log, and must reach start.
+func (l *Log) LowerLogStart(start tiers.Offset, lineage tiers.Lineage) error {
+	const op = "lower log start offset"
+	if err := l.usable(op); err != nil {
+		return err
+	}
+	if !l.KeepsTrim(start) || lineage.Valid() != nil || lineage.EpochFor(start) == tiers.NoEpoch {
+		return tiers.E(tiers.InvalidRequest, op, l.place, "cannot start at offset %d with the epochs %s", start, lineage)
+	}
+	// The epochs come first, because Open drops those below the log start, but would have to guess missing ones.
+	if err := l.o.Disk.ForDeletion(func() error { return l.setLineage(lineage.TruncateStart(start)) }); err != nil {
+		return err
+	}
+	err := l.o.Disk.lower(l, diskEntry{point: tiers.NoOffset, start: start, high: tiers.NoOffset}, func() error {
+		l.logStart.Store(int64(start))
+		return nil
+	})
+	if err != nil {
+		return l.fail(op, err)
+	}
+	l.recordEvicted(l.LocalLogStart())
+	return nil
+}

@@ -1,6 +1,9 @@
 package local
 
 import (
+	"errors"
+	"fmt"
+	"path"
 	"testing"
 
 	"github.com/strandline-io/strandline/tiers"
@@ -56,5 +59,70 @@ func TestLogStartThatFallsGetsItsEpochsBack(t *testing.T) {
 				t.Errorf("got the leader epochs %s, want %s", got, c.want)
 			}
 		})
+	}
+}
+
+// trimmedLog has two records in each of the epochs 1 to 3, in a segment each, and starts at offset 4.
+func trimmedLog(t *testing.T) (*mem.FS, *node, *Log) {
+	t.Helper()
+	disk := mem.New()
+	n, _ := watched(t, disk)
+	l := n.open()
+	for epoch := range tiers.LeaderEpoch(3) {
+		add(t, l, epoch+1, 2)
+		must(t, l.Roll())
+	}
+	must(t, l.RaiseLogStart(4))
+	return disk, n, l
+}
+
+// openAfterRollback opens the log of a closed node, for a control database whose log start is 0.
+func (n *node) openAfterRollback(t *testing.T, disk *mem.FS) *Log {
+	t.Helper()
+	var err error
+	n.disk, err = OpenDisk(disk, root, n.out)
+	must(t, err)
+	o := n.options()
+	o.Known = func() (start, kept tiers.Offset) { return 0, tiers.NoOffset }
+	l, _, err := Open(o)
+	must(t, err)
+	return l
+}
+
+func TestLogRemembersThatItHasForgottenEpochsUntilTheyAreConfirmed(t *testing.T) {
+	for forgets, want := range map[bool]tiers.Offset{false: 0, true: 4} {
+		disk, n, l := trimmedLog(t)
+		n.close()
+		if forgets {
+			must(t, disk.Remove(path.Join(l.dir, integrityFile)))
+		}
+		for _, confirms := range []bool{false, true, false} {
+			l = n.openAfterRollback(t, disk)
+			if got := l.ForgottenBelow(); l.LogStart() != 0 || got != want {
+				t.Errorf("the log starts at %d, and has forgotten the epochs below %d, want %d", l.LogStart(), got, want)
+			}
+			if confirms {
+				l.ConfirmEpochs()
+				want = 0
+			}
+			must(t, errors.Join(l.Close(), n.disk.Close()))
+		}
+	}
+}
+
+func TestLoweredLogStartSurvivesACrash(t *testing.T) {
+	disk, n, l := trimmedLog(t)
+	whole := tiers.Lineage{{Epoch: 1}, {Epoch: 2, Start: 2}, {Epoch: 3, Start: 4}}
+	if l.LowerLogStart(1, whole) == nil {
+		t.Fatal("the log has exposed batches that nothing has compared")
+	}
+	must(t, l.DropBefore(4))
+	if l.LowerLogStart(1, whole[1:]) == nil {
+		t.Fatal("the log starts before its epochs")
+	}
+	must(t, l.LowerLogStart(1, whole))
+	l = n.openAfterRollback(t, disk.KillCopy())
+	if got := fmt.Sprint(l.LogStart(), l.LocalLogStart(), l.LogEnd(), l.Lineage()); got != "1 4 6 {1:1, 2:2, 3:4}" {
+		t.Errorf("got the offsets and epochs %s", got)
 	}
 }

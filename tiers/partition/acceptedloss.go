@@ -158,13 +158,18 @@ func (s *state) saveGivenUp(ranges []local.Range) error {
 			left = append(left, r)
 		}
 	}
+	return s.saveRanges(left)
+}
+
+// saveRanges sets aside one copy of the segments of some ranges.
+func (s *state) saveRanges(ranges []local.Range) error {
 	switch {
-	case len(left) == 0:
+	case len(ranges) == 0:
 		return nil
 	case s.setAside == nil:
 		return s.local.SaveFrom(0)
 	}
-	return s.setAside(func(dir string) error { return s.local.SaveRangesIn(dir, left) })
+	return s.setAside(func(dir string) error { return s.local.SaveRangesIn(dir, ranges) })
 }
 
 // dropFirstGivenUp removes the ranges from the first segment that has records of r, and returns the offset at

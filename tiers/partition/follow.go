@@ -58,7 +58,7 @@ func (o *Owner) Position() (Position, error) {
 	if v.awaitsProof || v.unchecked { // so that even an idle leader responds
 		p.HighWatermark = 0
 	}
-	if v.doubt != noDoubt || v.guessedBelow > 0 {
+	if v.doubt != noDoubt || v.unaligned {
 		p.Next, p.FetchedEpoch = tiers.NoOffset, tiers.NoEpoch
 	}
 	if v.lastBatch != "" && p.Next != tiers.NoOffset && (o.id.inSync() || !o.electable()) { // until it has joined
@@ -245,8 +245,8 @@ type Beyond = replication.Beyond
 // preceding the leader's local log (KIP-405), or at the log start if the leader has everything
 // locally. Nothing is truncated until the new position is known.
 func (o *Owner) Restart(ctx context.Context, sent Position, b Beyond) (Position, error) {
-	if o.View().guessedBelow > 0 {
-		if err := o.adoptEpochs(ctx, sent); err != nil {
+	if o.View().unaligned {
+		if err := o.alignWithLeader(ctx, sent, b); err != nil {
 			return sent, err
 		}
 		return o.Position()

@@ -190,6 +190,7 @@ func (s *state) reconcile(o opening) error {
 	}
 	s.committed = s.agreedBefore()
 	s.blank = s.isBlank()
+	s.unaligned = s.needsAlignment()
 	s.offerLastBatch()
 	s.noteLaterEpoch()
 	if uncompared || s.continued.Later && s.id.Leader >= 0 {

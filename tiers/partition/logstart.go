@@ -99,6 +99,9 @@ func (o *Owner) deleteRecords(ctx context.Context, upTo tiers.Offset, unrecorded
 	}
 	select {
 	case a := <-response:
+		if a.err == nil && a.start == o.keptStart && !unrecorded {
+			a.err = o.storeKeptStart(ctx, upTo)
+		}
 		return a.start, a.err
 	case <-ctx.Done():
 		return tiers.NoOffset, tiers.E(tiers.TimedOut, op, o.place, "stopped waiting, but the deletion may still take effect: %w", context.Cause(ctx))

@@ -63,7 +63,7 @@ func (o *Owner) ReadDisk(ctx context.Context, want local.Range) (DiskPage, error
 	if want.From == want.To { // even from a log that awaits proof, which only an open leader can give
 		epochs = &repair.Epochs{
 			Lineage: v.log.LocalLineage.TruncateStart(v.guessedBelow), End: v.LocalLogEnd,
-			Committed: max(v.HighWatermark, v.hidden),
+			Committed: max(v.HighWatermark, v.hidden), LocalStart: v.LocalLogStart, Unconfirmed: v.unconfirmed,
 		}
 	}
 	if withheld, err := o.withheld(v); withheld {

@@ -70,12 +70,15 @@ type state struct {
 	// records are uploaded, so their offsets must not be assigned again.
 	damagedUpload tiers.RemoteSegment
 
+	unasked []tiers.NodeID // the replicas without which an opening leader has kept its forgotten epochs
+
 	// Followers only.
 	leaderHighWatermark tiers.Offset
 	matched             tiers.Offset // the leader is known to have the same records below it, as durably as required
 	hidden              tiers.Offset // the high watermark before hideUnproven, for an opening leader
 	contestedEnd        tiers.Offset // a truncation below it keeps a copy, because an accepted loss asks for one
 	checked             bool         // the leader has answered a fetch without finding a divergence
+	unaligned           bool         // the log must compare its start and its earliest epochs with the leader's
 	blank               bool         // the log has none of the leader's records, and must get its starting state from it
 	doubt               doubt
 	lastBatch           string // see Position.LastBatch

@@ -6,7 +6,7 @@ package partition
 //
 //   - A leader asks the other replicas. If some epochs remain unknown, and a replica may have records there, it opens
 //     only once their loss is accepted, and records that loss with the epoch that it has guessed.
-//   - A follower takes its leader's epochs before its first fetch.
+//   - A follower takes its leader's epochs before its first fetch (undonetrim.go).
 //   - A replica with records in such a range sets them aside. If it has the guessed epoch, it moves the start of that
 //     epoch and keeps the rest of its log. Otherwise its first fetch truncates them.
 
@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/repair"
 	"github.com/strandline-io/strandline/tiers/internal/upload"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/plan"
@@ -77,47 +78,75 @@ func (s *state) knownEpochs() tiers.Lineage {
 	return s.local.Lineage().TruncateStart(s.local.GuessedBelow())
 }
 
-// settleEpochs ends the guess of a log that is about to lead. uncompared is from uncomparedRollback.
+// settleEpochs compares the earliest epochs of a log that is about to lead with the other copies, if it has guessed or
+// forgotten them. uncompared is from uncomparedRollback.
 func (s *state) settleEpochs(o opening, uncompared bool) error {
-	known := s.knownEpochs()
-	if s.local.GuessedBelow() == 0 || len(known) == 0 {
+	known, doubtful := s.knownEpochs(), max(s.local.GuessedBelow(), s.local.ForgottenBelow())
+	if doubtful == 0 || len(known) == 0 {
 		return s.extendEpochs(nil)
 	}
 	if err := s.checkNotNewer(o, uncompared); err != nil { // its recovery must come before any loss is accepted
 		return err
 	}
-	replicas, silent, unreached := s.askForEpochs(o)
+	answers := s.askForEpochs(o)
+	if from, end := s.local.LocalLogStart(), s.local.ForgottenBelow(); from < end && answers.unreached != nil {
+		return s.unreachedError(plan.Range{From: from, End: end}, answers.unreached)
+	}
 	var lineages []tiers.Lineage
-	for _, r := range replicas {
+	for _, r := range answers.replicas {
 		lineages = append(lineages, r.Lineage)
 	}
-	// The bucket is read again, because another leader may have uploaded since the log was opened.
-	evidence, err := s.epochEvidence(o, plan.ExtendEpochs(known, lineages...))
-	if err != nil {
+	lineage := plan.ExtendEpochs(known, lineages...)
+	lineage = plan.CorrectEpochs(lineage, doubtful, slices.Concat(answers.replicas, s.forgottenUploads())...)
+
+	var contested []plan.ContestedEpoch
+	if s.local.GuessedBelow() > 0 {
+		// The bucket is read again, because another leader may have uploaded since the log was opened.
+		evidence, err := s.epochEvidence(o, lineage)
+		if err != nil {
+			return err
+		}
+		evidence.LogStart, evidence.Trimmed = max(evidence.LogStart, s.local.LogStart()), s.local.ForgottenBelow()
+		evidence.Replicas, evidence.Silent = answers.replicas, answers.silent
+		lineage, contested = evidence.Guess()
+	}
+	if len(contested) > 0 && answers.unreached != nil {
+		return s.unreachedError(contested[0].Range, answers.unreached)
+	}
+	if err := s.checkContested(o, contested, len(answers.silent) == 0); err != nil {
 		return err
 	}
-	evidence.LogStart = max(evidence.LogStart, s.local.LogStart())
-	evidence.Replicas, evidence.Silent = replicas, silent
-	lineage, contested := evidence.Guess()
-	if len(contested) > 0 && unreached != nil {
-		return tiers.E(tiers.TimedOut, "open", s.place, "ask for the leader epochs of offsets [%d,%d): %w; stop that "+
-			"node if it keeps failing", contested[0].From, contested[0].End, unreached)
+	if err := s.dropDiscarded(o.ctx, lineage); err != nil {
+		return tiers.E(cmp.Or(tiers.KindOf(err), tiers.StorageFailed), "open", s.place, "%w", err)
 	}
-	if len(contested) == 0 {
-		return s.storeEpochs(lineage)
+	if len(contested) > 0 {
+		return s.giveUpContested(o, lineage, contested)
 	}
-	if err := s.checkContested(o, contested, len(silent) == 0); err != nil {
+	if err := s.storeEpochs(lineage); err != nil {
 		return err
 	}
-	if err := s.giveUpContested(o, lineage, contested); err != nil {
-		return err
+	if len(answers.silent) == 0 {
+		s.local.ConfirmEpochs()
+	} else if s.local.ForgottenBelow() > 0 {
+		s.unasked = answers.offline
 	}
-	return tiers.E(tiers.TimedOut, "open", s.place, "%w", ErrLossAnnounced)
+	return nil
 }
 
-// askForEpochs returns the epochs of the other replicas, and the nodes that have sent none. unreached is the error of
-// one that may be running.
-func (s *state) askForEpochs(o opening) (replicas []plan.EpochWitness, silent []tiers.NodeID, unreached error) {
+func (s *state) unreachedError(r plan.Range, cause error) error {
+	return tiers.E(tiers.TimedOut, "open", s.place, "ask for the leader epochs of offsets [%d,%d): %w; stop that "+
+		"node if it keeps failing", r.From, r.End, cause)
+}
+
+// epochAnswers is what the other replicas have told an opening leader.
+type epochAnswers struct {
+	replicas  []plan.EpochWitness
+	silent    []tiers.NodeID // have sent no epochs
+	offline   []tiers.NodeID // the silent ones that may send some later, unlike a node of an earlier release
+	unreached error          // of a silent one that may be running
+}
+
+func (s *state) askForEpochs(o opening) (a epochAnswers) {
 	for _, node := range o.deps.otherNodes(s.id) {
 		var page DiskPage
 		var err error
@@ -126,14 +155,23 @@ func (s *state) askForEpochs(o opening) (replicas []plan.EpochWitness, silent []
 			defer cancel()
 			page, err = o.deps.ReadReplica(ctx, node, s.id, local.Range{})
 		})
-		if e := page.Epochs; err == nil && e != nil {
-			witness := plan.EpochWitness{Lineage: e.Lineage, Committed: e.Committed, End: e.End, Node: node}
-			replicas = append(replicas, witness)
+		if err == nil && page.Epochs != nil {
+			a.replicas = append(a.replicas, witnessOf(node, *page.Epochs))
 			continue
 		}
-		silent, unreached = append(silent, node), cmp.Or(unreached, err)
+		a.silent, a.unreached = append(a.silent, node), cmp.Or(a.unreached, err)
+		if page.Offline {
+			a.offline = append(a.offline, node)
+		}
 	}
-	return replicas, silent, unreached
+	return a
+}
+
+func witnessOf(node tiers.NodeID, e repair.Epochs) plan.EpochWitness {
+	return plan.EpochWitness{
+		Lineage: e.Lineage, Committed: e.Committed, Node: node, LocalStart: e.LocalStart, End: e.End,
+		Confirmed: !e.Unconfirmed,
+	}
 }
 
 // checkContested fails unless the loss of all ranges is accepted. answered means that all replicas have sent their
@@ -156,6 +194,7 @@ func (s *state) checkContested(o opening, contested []plan.ContestedEpoch, answe
 }
 
 // giveUpContested records the loss of the ranges, and stores the lineage that makes the other replicas drop them.
+// It returns ErrLossAnnounced unless that fails.
 func (s *state) giveUpContested(o opening, lineage tiers.Lineage, contested []plan.ContestedEpoch) (err error) {
 	var losses []AcceptedLoss
 	for _, c := range contested {
@@ -175,7 +214,7 @@ func (s *state) giveUpContested(o opening, lineage tiers.Lineage, contested []pl
 			return err
 		}
 	}
-	return nil
+	return tiers.E(tiers.TimedOut, "open", s.place, "%w", ErrLossAnnounced)
 }
 
 // skipGivenUp makes consumers skip a range below the local log. If a hole precedes it, both stay reported until a
@@ -197,53 +236,34 @@ func (s *state) skipGivenUp(o opening, r local.Range) error {
 	return nil
 }
 
-// extendEpochs ends any guess with what the lineage of a leader or a seal proves. If that lacks the first known epoch,
-// the preceding one continues, as in release 0.6.0. A log that has diverged is then truncated like any other.
+// extendEpochs ends any guess with what the lineage of a leader or a seal proves.
 func (s *state) extendEpochs(authority tiers.Lineage) error {
 	if s.local.GuessedBelow() == 0 {
 		return nil
 	}
-	lineage, known := s.local.Lineage(), plan.ExtendEpochs(s.knownEpochs(), authority)
-	if len(known) > 0 {
-		guess := plan.UnknownEpochs{LogStart: s.local.LogStart(), Known: known}
-		guess.Uploaded = plan.EpochWitness{Lineage: lineage, Committed: known[0].Start}
-		if i := slices.IndexFunc(lineage, func(e tiers.EpochStart) bool { return e.Epoch >= known[0].Epoch }); i > 0 {
-			guess.Uploaded.Lineage = lineage[:i]
-		}
-		lineage, _ = guess.Guess()
+	return s.storeEpochs(s.completeEpochs(plan.ExtendEpochs(s.knownEpochs(), authority)))
+}
+
+// completeEpochs puts the log's guess before the known epochs. The preceding epoch continues up to them, as in release
+// 0.6.0. A log that has diverged is then truncated like any other.
+func (s *state) completeEpochs(known tiers.Lineage) tiers.Lineage {
+	lineage := s.local.Lineage()
+	if len(known) == 0 {
+		return lineage
 	}
-	return s.storeEpochs(lineage)
+	guess := plan.UnknownEpochs{LogStart: s.local.LogStart(), Known: known}
+	guess.Uploaded = plan.EpochWitness{Lineage: lineage, Committed: known[0].Start}
+	if i := slices.IndexFunc(lineage, func(e tiers.EpochStart) bool { return e.Epoch >= known[0].Epoch }); i > 0 {
+		guess.Uploaded.Lineage = lineage[:i]
+	}
+	lineage, _ = guess.Guess()
+	return lineage
 }
 
 // storeEpochs replaces the lineage, and invalidates the jobs that have read the earlier one.
 func (s *state) storeEpochs(lineage tiers.Lineage) error {
 	s.incarnation++
 	return s.local.SettleEpochs(lineage)
-}
-
-// adoptEpochs replaces a follower's guess by the epochs of its leader.
-func (o *Owner) adoptEpochs(ctx context.Context, sent Position) error {
-	const op = "read the leader's epochs"
-	page, err := o.deps.ReadReplica(ctx, o.id.Leader, o.id, local.Range{})
-	if err == nil && page.Offline {
-		err = errOfflineReplica
-	}
-	if err != nil {
-		return tiers.E(tiers.Other, op, o.place, "%w", err)
-	}
-	var leader tiers.Lineage
-	if page.Epochs != nil { // an earlier release sends none
-		leader = page.Epochs.Lineage
-	}
-	return o.try(ctx, op, func(s *state) error {
-		if closed := s.checkOpen(); closed != nil || sent.tokens != s.tokens() {
-			return closed
-		}
-		if err := s.extendEpochs(leader); err != nil {
-			return s.diskFailed("write checkpoint", err)
-		}
-		return nil
-	})
 }
 
 // yieldEpochs gives the offsets of accepted losses the epochs that their leader has guessed, so that the log then

@@ -74,8 +74,11 @@
 //   - R21: A leader that opens finishes an interrupted upload if it has stored records of the log that
 //     neither the leader's disk nor a finished segment has (interrupted.go).
 //   - R22: A replica that lacks the epochs of its earliest offsets takes them from a copy that has
-//     its first known epoch, or else from the newest committed records. It accepts no other record
-//     there, and makes no replica drop one until that loss is accepted (unknownepochs.go).
+//     its first known epoch, or else from the newest records, which must be committed if a trim had
+//     removed their offsets. It accepts no other record there, and makes no replica drop one until
+//     that loss is accepted (unknownepochs.go).
+//   - R23: A replica that has undone a trim without its epochs compares them with the other copies.
+//     One that differs below a common epoch can show its records as discarded (hiddendivergence.go).
 //
 // Retention stops at records that are only on disk, because any remote segments after them are
 // newer. It first checks only the oldest segment and the total size, so checking an idle partition

@@ -4,7 +4,8 @@ package plan
 // rollback has undone a trim (R22). Logs that have the same epoch are equal up to its start (B4), so any copy with the
 // first epoch that this one knows proves the earlier ones. Without such a copy, committed records are the best
 // evidence, as in a rebuild: only an unclean election discards them, and only a later epoch shows that. Records
-// above a replica's high watermark prove nothing, because any election can have discarded them.
+// above a replica's high watermark can have been acknowledged too, or discarded by any election. They count unless a
+// trim has removed their offsets, after which no record there must be kept.
 
 import (
 	"cmp"
@@ -34,8 +35,10 @@ func ExtendEpochs(known tiers.Lineage, others ...tiers.Lineage) tiers.Lineage {
 type EpochWitness struct {
 	Lineage   tiers.Lineage
 	Committed tiers.Offset
-	End       tiers.Offset // of a replica's log
 	Node      tiers.NodeID // of a replica
+
+	LocalStart, End tiers.Offset // of a replica's log
+	Confirmed       bool         // it has not undone a trim without its epochs, or has compared those since
 }
 
 // before returns the committed part of w that can precede an epoch in one log.
@@ -51,6 +54,7 @@ func (w EpochWitness) before(next tiers.EpochStart) EpochWitness {
 // UnknownEpochs is the evidence about the offsets from the log start up to the first known epoch.
 type UnknownEpochs struct {
 	LogStart tiers.Offset
+	Trimmed  tiers.Offset  // the offsets below it have returned from a trim
 	Known    tiers.Lineage // not empty
 	Uploaded EpochWitness  // the uploaded log
 	// Interrupted has the unfinished uploads, whose records were committed too.
@@ -106,6 +110,11 @@ func (u UnknownEpochs) continuing(uploaded EpochWitness) (out []EpochWitness) {
 		witnesses = slices.Concat(witnesses, u.Replicas)
 	}
 	for _, w := range witnesses {
+		whole := w
+		whole.Committed = max(w.Committed, w.End)
+		if whole.before(u.Known[0]).Committed > u.Trimmed {
+			w = whole
+		}
 		w = w.before(u.Known[0])
 		if len(w.Lineage) == 0 || w.Committed <= uploaded.Committed || w.Lineage.Last() < uploaded.Lineage.Last() {
 			continue

@@ -39,7 +39,7 @@ func TestOnlyAReplicaWithTheFirstKnownEpochSuppliesEarlierOnes(t *testing.T) {
 	}
 }
 
-// The log starts at offset 0, and knows only that offset 50 has epoch 5. The bucket has [0,20) in epoch 1.
+// The log has undone a trim to offset 50, and knows only that this has epoch 5. The bucket has [0,20) in epoch 1.
 func TestUnknownEpochsComeFromCommittedRecords(t *testing.T) {
 	replica := func(committed, end tiers.Offset, epochs ...int) EpochWitness {
 		return EpochWitness{Lineage: epochsAt(epochs...), Committed: committed, End: end, Node: 2}
@@ -56,6 +56,22 @@ func TestUnknownEpochsComeFromCommittedRecords(t *testing.T) {
 		},
 		"committed records":   {others: []EpochWitness{replica(40, 40, 1, 0, 3, 30)}, want: "{1:0, 3:30, 5:50} []"},
 		"an uncommitted tail": {others: []EpochWitness{replica(30, 40, 1, 0)}, want: "{1:0, 5:30} [{{30 50} 5 2}]"},
+		"an uncommitted tail beyond the trim": {
+			change: func(u *UnknownEpochs) { u.Trimmed = 39 },
+			others: []EpochWitness{replica(20, 40, 1, 0, 3, 30)}, want: "{1:0, 3:30, 5:50} []",
+		},
+		"an uncommitted tail up to the trim": {
+			change: func(u *UnknownEpochs) { u.Trimmed = 40 },
+			others: []EpochWitness{replica(30, 40, 1, 0)}, want: "{1:0, 5:30} [{{30 50} 5 2}]",
+		},
+		"an uncommitted tail that a later epoch discards": {
+			change: func(u *UnknownEpochs) { u.Trimmed = 0 },
+			others: []EpochWitness{replica(20, 45, 1, 0), replica(20, 35, 1, 0, 3, 30)}, want: "{1:0, 3:30, 5:50} []",
+		},
+		"an uncommitted tail and a stopped replica": {
+			change: func(u *UnknownEpochs) { u.Trimmed, u.Silent = 0, []tiers.NodeID{3} },
+			others: []EpochWitness{replica(20, 50, 1, 0)}, want: "{1:0, 5:20} [{{20 50} 5 3}]",
+		},
 		"committed records and a stopped replica": {
 			change: func(u *UnknownEpochs) { u.Silent = []tiers.NodeID{3} },
 			others: []EpochWitness{replica(50, 50, 1, 0)}, want: "{1:0, 5:20} [{{20 50} 5 3}]",
@@ -79,7 +95,7 @@ func TestUnknownEpochsComeFromCommittedRecords(t *testing.T) {
 		},
 	} {
 		u := UnknownEpochs{Known: epochsAt(5, 50), Uploaded: EpochWitness{Lineage: epochsAt(1, 0), Committed: 20}}
-		u.Replicas = c.others
+		u.Trimmed, u.Replicas = 50, c.others
 		if c.change != nil {
 			c.change(&u)
 		}
@@ -108,26 +124,28 @@ func TestLogYieldsOnlyTheEpochsOfAnAcceptedLoss(t *testing.T) {
 	}
 }
 
+var anyLineages = rapid.Custom(func(t *rapid.T) (l tiers.Lineage) {
+	next := tiers.EpochStart{Epoch: -1, Start: -1}
+	for range rapid.IntRange(1, 4).Draw(t, "epochs") {
+		next.Epoch += tiers.LeaderEpoch(rapid.IntRange(1, 3).Draw(t, "epoch"))
+		next.Start += tiers.Offset(rapid.IntRange(1, 6).Draw(t, "start"))
+		l = append(l, next)
+	}
+	return l
+})
+
 // A lineage that is invalid, or that changes a known epoch, would keep the log closed for good.
 func TestGuessIsValidAndKeepsTheKnownEpochs(t *testing.T) {
-	lineages := rapid.Custom(func(t *rapid.T) (l tiers.Lineage) {
-		next := tiers.EpochStart{Epoch: -1, Start: -1}
-		for range rapid.IntRange(1, 4).Draw(t, "epochs") {
-			next.Epoch += tiers.LeaderEpoch(rapid.IntRange(1, 3).Draw(t, "epoch"))
-			next.Start += tiers.Offset(rapid.IntRange(1, 6).Draw(t, "start"))
-			l = append(l, next)
-		}
-		return l
-	})
 	witnesses := rapid.Custom(func(t *rapid.T) EpochWitness {
 		committed := tiers.Offset(rapid.IntRange(0, 24).Draw(t, "committed"))
 		end := committed + tiers.Offset(rapid.IntRange(0, 4).Draw(t, "uncommitted"))
-		return EpochWitness{Lineage: lineages.Draw(t, "lineage").TruncateEnd(end), Committed: committed, End: end}
+		return EpochWitness{Lineage: anyLineages.Draw(t, "lineage").TruncateEnd(end), Committed: committed, End: end}
 	})
 	rapid.Check(t, func(t *rapid.T) {
-		known := lineages.Draw(t, "known")
+		known := anyLineages.Draw(t, "known")
 		u := UnknownEpochs{
 			LogStart: tiers.Offset(rapid.IntRange(0, 3).Draw(t, "log start")), Known: known[len(known)/2:],
+			Trimmed:     tiers.Offset(rapid.IntRange(0, 24).Draw(t, "trimmed")),
 			Uploaded:    witnesses.Draw(t, "uploaded"),
 			Interrupted: rapid.SliceOfN(witnesses, 0, 1).Draw(t, "interrupted"),
 			Replicas:    rapid.SliceOfN(witnesses, 0, 3).Draw(t, "replicas"),

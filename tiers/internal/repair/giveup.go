@@ -80,3 +80,18 @@ func DropGivenUp(
 		return swap(c, len(damage) > 0)
 	})
 }
+
+// CopyFrom passes to swap the part of a closed local segment that begins with the batch at an offset. Offsets that
+// the segment has lost there remain unreadable.
+func CopyFrom(
+	ctx context.Context, v *view.View, from tiers.Offset, id tiers.SegmentID, swap func(*local.Cleaned) error,
+) error {
+	r := localRecords(v.Files, from, v.LocalLineage)
+	r.givenUp, r.skipped, r.offsets.From = givenUp{}, from-r.offsets.From, from
+	r.aborted = slices.DeleteFunc(r.aborted, func(a local.AbortedTxn) bool { return a.Last < from })
+	found, err := r.salvage(ctx, nil)
+	if err != nil {
+		return err
+	}
+	return r.rewrite(ctx, v, id, found, func(c *local.Cleaned, _ *local.SegmentFiles) error { return swap(c) })
+}

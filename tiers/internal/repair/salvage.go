@@ -25,6 +25,7 @@ type segmentRecords struct {
 	lineage   tiers.Lineage
 	truncated bool         // the offsets after the last batch are lost, not compacted away
 	inputEnd  tiers.Offset // beyond offsets if the content ends with discarded records, which are left out
+	skipped   tiers.Offset // how many offsets of the content precede offsets, and are left out too
 
 	aborted []local.AbortedTxn // the segment's transaction index
 	indexed bool               // aborted is known
@@ -97,7 +98,7 @@ func (r segmentRecords) salvage(ctx context.Context, write func([]byte) error) (
 		if l.From >= r.offsets.To && r.endsDiscarded() {
 			return nil
 		}
-		l.To = min(l.To, r.offsets.To)
+		l.From, l.To = max(l.From, r.offsets.From), min(l.To, r.offsets.To)
 		for err == nil && l.From < l.To {
 			var found bool
 			gap := l
@@ -109,13 +110,13 @@ func (r segmentRecords) salvage(ctx context.Context, write func([]byte) error) (
 			}
 			l.From = gap.To
 		}
-		out.changed, next = true, l.To
+		out.changed, next = true, max(l.To, r.offsets.From)
 		return err
 	}
-	input := local.Range{From: r.offsets.From, To: max(r.offsets.To, r.inputEnd)}
+	input := local.Range{From: r.offsets.From - r.skipped, To: max(r.offsets.To, r.inputEnd)}
 	err = local.Salvage(r, r.size, input, func(h batch.Header, b []byte) error {
 		switch {
-		case h.BaseOffset >= r.offsets.To:
+		case h.BaseOffset >= r.offsets.To, h.BaseOffset < r.offsets.From:
 			return nil
 		case r.givenUp.drops(h):
 			return lost(local.Range{From: h.BaseOffset, To: h.Next()})

@@ -43,6 +43,9 @@ type Epochs struct {
 	Lineage   tiers.Lineage
 	Committed tiers.Offset // the high watermark that the replica last knew
 	End       tiers.Offset
+
+	LocalStart  tiers.Offset
+	Unconfirmed bool `json:",omitempty"` // see local.Log.ForgottenBelow
 }
 
 // Doubt qualifies a page from a disk that may be from before a rollback.

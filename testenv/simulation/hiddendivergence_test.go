@@ -1,0 +1,160 @@
+package simulation
+
+// Under release 0.6.0, a follower whose discarded records reached its leader's log start kept them below that offset.
+// A rollback that undoes the trim must not bring them back.
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/fsys"
+	"github.com/strandline-io/strandline/tiers/fsys/mem"
+)
+
+// batchesIn returns the batches of a segment file from an offset on.
+func (m *machine) batchesIn(name string, from tiers.Offset) (batches []byte) {
+	for rest := checked(fsys.ReadFile(m.currentDisk(), name))(m.w); ; {
+		h, err := batch.Parse(rest)
+		if err != nil || h.Size() > int64(len(rest)) {
+			return batches
+		}
+		if h.BaseOffset >= from {
+			batches = append(batches, rest[:h.Size()]...)
+		}
+		rest = rest[h.Size():]
+	}
+}
+
+// followAsReleased gives a crashed replica, whose log ends at its leader's log start, what 0.6.0 would have fetched.
+func (m *machine) followAsReleased(leader *machine, logStart tiers.Offset) {
+	w, last := m.w, slices.Max(m.glob("*-0/h1/*.log"))
+	records := m.batchesIn(last, 0)
+	for _, name := range leader.glob("*-0/h1/*.log") {
+		records = append(records, leader.batchesIn(name, logStart)...)
+	}
+	file := checked(m.currentDisk().OpenFile(last, os.O_RDWR, 0))(w)
+	defer file.Close()
+	checked(file.WriteAt(records, 0))(w)
+	w.must(file.Sync())
+}
+
+// hideDivergence leaves c with a discarded record at offset 1, below the log start 2. The replacement comes from a,
+// which then calls beforeTrim.
+func (w *world) hideDivergence(p *partition, a, c *machine, beforeTrim func()) {
+	w.crashNodes(slices.DeleteFunc(slices.Clone(w.machines), func(m *machine) bool { return m == c })...)
+	checked(w.produceOn(c, p, acksLeader, "discarded"))(w)
+	w.sleep(lease)
+	w.failOver(p, a, c)
+	w.produce(p, "replacement")
+	beforeTrim()
+	w.produce(p, "kept")
+	checked(w.awaitLeader(p).DeleteRecords(w.ctx, 2))(w)
+	c.followAsReleased(a, 2)
+	w.startNodes(slices.DeleteFunc(slices.Clone(w.machines), func(m *machine) bool { return m.running() != nil })...)
+	w.awaitEqual("the trim of c", func() any { return c.localStart(p) }, tiers.Offset(2))
+	w.await("c to be in sync", func() bool { return c.inSync(p.row()) })
+	w.require(c.stores("discarded"), "the divergence was not hidden")
+}
+
+// wantNoRevival requires a leader to serve no discarded record, even while it awaits the true one.
+func (w *world) wantNoRevival(p *partition) {
+	w.require(w.awaitLeader(p).View().Lineage.EpochFor(1) == w.awaitLeader(p).View().Lineage.EpochFor(2),
+		"offset 1 has the epoch of the discarded record: %s", w.awaitLeader(p).View().Lineage)
+}
+
+func TestHiddenDivergenceYieldsToAnotherReplica(t *testing.T) {
+	for _, leads := range []bool{true, false} {
+		for _, remote := range []string{"true", "false"} {
+			t.Run(fmt.Sprintf("leads %t, tiered %s", leads, remote), func(t *testing.T) {
+				directed(t, func(w *world, a, _, c *machine) {
+					p := w.createOn("t", settings{"min.insync.replicas": "1", "remote.storage.enable": remote}, c, a)
+					w.produce(p, "old")
+					w.awaitInSync(p, a, c)
+					older := w.stores().clone()
+					w.hideDivergence(p, a, c, func() {})
+					longer, shorter := a, c
+					if leads {
+						longer, shorter = c, a
+					}
+					w.elect(p, longer)
+					w.stopNodes(shorter)
+					w.produce(p, "last")
+					w.restoreSharedStores(older)
+					forgetTrims(a, c)
+					w.recoverAndStartAll(a)
+					w.wantNoRevival(p)
+					w.sleep(time.Minute)
+					w.wantFromEachLeader(p, []*machine{c, a, c}, atOffsets(0, "old", "replacement", "kept", "last"))
+					w.require(c.stores("discarded"), "the record was not set aside")
+				})
+			})
+		}
+	}
+}
+
+func TestHiddenDivergenceYieldsToTheBucket(t *testing.T) {
+	directed(t, func(w *world, a, _, c *machine) {
+		p := w.createOld(settings{}, c, a)
+		var older stores
+		w.hideDivergence(p, a, c, func() {
+			a.upload(p)
+			older = w.stores().clone()
+		})
+		w.await("the deletion", func() bool { return !a.stores("replacement") })
+		w.elect(p, c)
+		w.stopNodes(a)
+		w.produce(p, "last")
+		w.restoreSharedStores(older)
+		forgetTrims(c)
+		a.restoreDisk(mem.New())
+		w.recoverAndStartAll(c)
+		w.wantNoRevival(p)
+		w.wantFromEachLeader(p, []*machine{c, a}, atOffsets(0, "old", "replacement", "kept", "last"))
+	})
+}
+
+// No copy has the record that replaced the discarded one, but a remembers its epoch.
+func TestHiddenDivergenceWithoutTheTrueRecordIsALoss(t *testing.T) {
+	directed(t, func(w *world, a, _, c *machine) {
+		p := w.createOld(settings{}, c, a)
+		older := w.stores().clone()
+		w.hideDivergence(p, a, c, func() { a.upload(p) })
+		w.await("the deletion", func() bool { return !a.stores("replacement") })
+		w.elect(p, c)
+		w.stopNodes(a)
+		w.produce(p, "last")
+		w.restoreSharedStores(older)
+		forgetTrims(c)
+		w.recoverAndStartAll(a)
+		w.wantNoRevival(p)
+		w.sleep(time.Minute)
+		w.must(containing(checked(a.conditions())(w), "offsets [1,2) of t-0 are unreadable"))
+		w.acceptDamage(p)
+		w.wantFromEachLeader(p, []*machine{a, c, a}, atOffsets(0, "old"), atOffsets(2, "kept", "last"))
+	})
+}
+
+// c is elected without the only replica that shows its divergence, and asks again once that has returned.
+func TestHiddenDivergenceOutlastsNoStoppedReplica(t *testing.T) {
+	directed(t, func(w *world, a, _, c *machine) {
+		p := w.createOld(settings{}, c, a)
+		older := w.stores().clone()
+		w.hideDivergence(p, a, c, func() {})
+		w.restoreSharedStores(older)
+		forgetTrims(a, c)
+		w.applyRecover(recoverOn(c, nil))
+		w.own.setLost(false)
+		w.startInTurn(2, 1)
+		w.must(c.electIn("t"))
+		w.startInTurn(0)
+		w.awaitInSync(p, a, c)
+		w.sleep(time.Minute)
+		w.wantNoRevival(p)
+		w.wantFromEachLeader(p, []*machine{a, c}, atOffsets(0, "old", "replacement", "kept"))
+	})
+}

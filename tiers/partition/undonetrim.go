@@ -1,0 +1,175 @@
+package partition
+
+// Each replica decides alone whether a rollback has undone its trim, and the epochs of the offsets that return have
+// never been compared with another log. Replicas that differed there would serve other records after each failover.
+// Before its first fetch in an epoch, such a follower therefore aligns its log with the leader's:
+//
+//   - It takes the epochs that it lacks (R22).
+//   - It drops the records that the leader's epochs show as discarded (R23), as a leader does in settleEpochs.
+//   - It lowers its log start to the leader's (T13). A higher start of the leader arrives with any fetch.
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/strandline-io/strandline/remoteindex"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/fault"
+	"github.com/strandline-io/strandline/tiers/internal/repair"
+	"github.com/strandline-io/strandline/tiers/internal/upload"
+	"github.com/strandline-io/strandline/tiers/internal/view"
+	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/plan"
+)
+
+// needsAlignment is the initial value of state.unaligned. A blank log takes its leader's start in any case.
+func (s *state) needsAlignment() bool {
+	return s.local.GuessedBelow() > 0 || s.local.ForgottenBelow() > 0 || !s.blank && s.local.KeepsTrim(s.id.LogStart)
+}
+
+// MustAskAgain reports whether a leader has opened without the epochs of a replica that now follows it. That one may
+// show some of its records as discarded, so the caller should start a new leader epoch.
+func (o *Owner) MustAskAgain() bool {
+	return slices.ContainsFunc(o.unasked, func(node tiers.NodeID) bool {
+		_, fetched := o.progress.Latest(node)
+		return fetched
+	})
+}
+
+// keptStart returns the log start of an opening classic leader if the control database has a lower one, or else
+// NoOffset. A follower that still has earlier records would serve them after its next start and election.
+func (s *state) keptStart() tiers.Offset {
+	if s.sealed() || !s.id.Leads() || s.local.LogStart() <= s.id.LogStart {
+		return tiers.NoOffset
+	}
+	return s.local.LogStart()
+}
+
+// storeKeptStart makes a repeated trim durable although the leader has nothing left to remove.
+func (o *Owner) storeKeptStart(ctx context.Context, upTo tiers.Offset) error {
+	if upTo == tiers.NoOffset {
+		upTo = o.keptStart
+	}
+	fence := Fence{Partition: o.id.ID, Gen: o.id.Gen, Epoch: o.id.Epoch}
+	if err := o.deps.Registry.RaiseLogStart(ctx, fence, upTo); err != nil {
+		return tiers.E(fault.WriteKind(err), "advance log start offset", o.place, "%w", err)
+	}
+	return nil
+}
+
+// alignWithLeader ends state.unaligned. b describes the leader's log.
+func (o *Owner) alignWithLeader(ctx context.Context, sent Position, b Beyond) error {
+	const op = "read the leader's epochs"
+	var page DiskPage
+	var err error
+	if v := o.View(); o.deps.ReadReplica != nil && (v.guessedBelow > 0 || v.unconfirmed || b.LogStart < v.LogStart) {
+		page, err = o.deps.ReadReplica(ctx, o.id.Leader, o.id, local.Range{})
+	}
+	if err == nil && page.Offline {
+		err = errOfflineReplica
+	}
+	if err != nil {
+		return tiers.E(tiers.Other, op, o.place, "%w", err)
+	}
+	leader := repair.Epochs{Unconfirmed: true} // an earlier release sends none
+	if page.Epochs != nil {
+		leader = *page.Epochs
+	}
+	return o.try(ctx, op, func(s *state) error {
+		if closed := s.checkOpen(); closed != nil || sent.tokens != s.tokens() {
+			return closed
+		}
+		// An interrupted rewrite would count as a disk failure.
+		if err := s.onLeaderEpochs(context.WithoutCancel(ctx), leader, b.LogStart); err != nil {
+			return s.diskFailed("take the leader's epochs", err)
+		}
+		s.unaligned = false
+		return nil
+	})
+}
+
+func (s *state) onLeaderEpochs(ctx context.Context, leader repair.Epochs, logStart tiers.Offset) error {
+	if below := s.local.ForgottenBelow(); below > 0 {
+		known := plan.CorrectEpochs(s.knownEpochs(), below, witnessOf(s.id.Leader, leader))
+		lineage := s.completeEpochs(plan.ExtendEpochs(known, leader.Lineage))
+		if err := s.dropDiscarded(ctx, lineage); err != nil {
+			return err
+		}
+		if err := s.storeEpochs(lineage); err != nil {
+			return err
+		}
+	}
+	if err := s.extendEpochs(leader.Lineage); err != nil {
+		return err
+	}
+	if !leader.Unconfirmed {
+		s.local.ConfirmEpochs()
+	}
+	return s.lowerStart(leader.Lineage, logStart)
+}
+
+// lowerStart moves the log start down to the leader's, if the leader's epochs continue into this log. The offsets in
+// between count as evicted, so a repair copies those that the bucket does not get.
+func (s *state) lowerStart(leader tiers.Lineage, start tiers.Offset) error {
+	lineage := plan.ExtendEpochs(s.local.Lineage(), leader)
+	if !s.local.KeepsTrim(start) || lineage.EpochFor(start) == tiers.NoEpoch {
+		return nil
+	}
+	s.log.Warn("lowering the log start offset to the leader's, because a recovery or a rollback has undone a trim or "+
+		"an expiry", "old_log_start", s.local.LogStart(), "log_start", start)
+	s.incarnation++
+	return s.local.LowerLogStart(start, lineage)
+}
+
+// forgottenUploads returns the uploaded segments that overlap local records with forgotten epochs.
+func (s *state) forgottenUploads() (uploads []plan.EpochWitness) {
+	from, end := s.local.LocalLogStart(), s.local.ForgottenBelow()
+	for row := range s.index().All() {
+		if row.State == tiers.CopyFinished && max(from, row.Base) < min(end, row.End) {
+			uploads = append(uploads, plan.EpochWitness{Lineage: row.Epochs, Confirmed: true})
+		}
+	}
+	return uploads
+}
+
+// dropDiscarded sets the local log aside up to its last record whose epoch differs from a corrected lineage. Those
+// offsets then count as evicted, so a repair copies the true records. It must precede storeEpochs, or the discarded
+// ones would pass for them.
+func (s *state) dropDiscarded(ctx context.Context, corrected tiers.Lineage) error {
+	front := local.Range{From: s.local.LocalLogStart()}
+	for _, own := range upload.SplitGap(s.local.Lineage(), front.From, min(s.local.ForgottenBelow(), s.local.LogEnd())) {
+		if remoteindex.Agree(s.local.Lineage(), corrected, own.From, own.End) < own.End {
+			front.To = own.End
+		}
+	}
+	if front.To == 0 {
+		return nil
+	}
+	s.log.Error("setting aside the first local records, because an election had discarded the last of them before "+
+		"they were trimmed", "from_offset", front.From, "end_offset", front.To)
+	s.history, s.committed = newHistory(s.newID()), max(s.committed, front.To) // only committed offsets are trimmed
+	err := s.saveRanges([]local.Range{front})
+	if err == nil {
+		err = s.dropLocalBefore(ctx, front.To)
+	}
+	if err != nil {
+		return fmt.Errorf("set aside the local records below offset %d: %w", front.To, err)
+	}
+	return nil
+}
+
+// dropLocalBefore makes the local log begin with the batch at an offset.
+func (s *state) dropLocalBefore(ctx context.Context, at tiers.Offset) error {
+	if s.local.Active().Base < at {
+		if err := s.local.Roll(); err != nil {
+			return err
+		}
+	}
+	if err := s.local.DropBefore(at); err != nil || s.local.LocalLogStart() == at {
+		return err
+	}
+	v := &view.View{Files: view.NewFiles(s.local.Snapshot()), LocalLineage: s.local.Lineage()}
+	defer v.Files.Drop()
+	return repair.CopyFrom(ctx, v, at, s.newID(), s.local.SwapFirst)
+}
