@@ -32,8 +32,9 @@ type trimStory struct {
 	values   []string // of the last history, by offset
 	start    int      // its log start
 
-	diverged *machine // has kept a discarded record below its log start, as under 0.6.0; may be nil
-	hiddenAt int      // the offset of that record
+	discardedAt []int    // the offsets of the discarded records
+	diverged    *machine // has kept one below its log start, as under 0.6.0; may be nil
+	hiddenAt    int      // the offset of that record
 }
 
 func (s *trimStory) play() {
@@ -51,19 +52,13 @@ func (s *trimStory) play() {
 	}
 	s.change(s.draw.below(3))
 	s.restoreSharedStores(older)
-	for _, m := range s.replicas {
-		if !s.draw.oneIn(3) || m == s.diverged {
-			s.note("%s forgets its trims", m.name)
-			forgetTrims(m)
-		}
-		if s.draw.oneIn(6) {
-			s.note("%s loses its leader epochs", m.name)
-			m.removeFiles("leader-epoch-checkpoint")
-		}
-	}
+	lostAllEpochs := s.loseCheckpoints()
 	survivors, history := s.survivors(), atOffsets(0, s.values...)
-	if s.diverged != nil && !s.isOnADisk(s.values[s.hiddenAt]) { // no copy need show that it was discarded
-		history = append(history, atOffsets(int64(s.hiddenAt), "discarded")...)
+	for _, at := range s.discardedAt {
+		// A record may return only if its replacement is gone, and so are the epochs that showed the election.
+		if !s.isOnADisk(s.values[at]) && (s.diverged != nil && at == s.hiddenAt || lostAllEpochs && at >= s.start) {
+			history = append(history, atOffsets(int64(at), "discarded")...)
+		}
 	}
 
 	s.recoverAndStartAll(pick(s.draw, s.machines))
@@ -77,6 +72,23 @@ func (s *trimStory) play() {
 		s.require(slices.Contains(served, record), "%q is lost: %q", record, served)
 	}
 	s.wantFromEachLeader(s.log, slices.Concat(s.replicas, s.replicas), served)
+}
+
+// loseCheckpoints removes some files with leader epochs, and reports whether a replica has none left.
+func (s *trimStory) loseCheckpoints() (lostAll bool) {
+	for _, m := range s.replicas {
+		forgets := !s.draw.oneIn(3) || m == s.diverged
+		if forgets {
+			s.note("%s forgets its trims", m.name)
+			forgetTrims(m)
+		}
+		if s.draw.oneIn(6) {
+			s.note("%s loses its leader epochs", m.name)
+			m.removeFiles("leader-epoch-checkpoint")
+			lostAll = lostAll || forgets
+		}
+	}
+	return lostAll
 }
 
 // survivors returns the records that were not trimmed, and are on a disk.
@@ -130,6 +142,7 @@ func (s *trimStory) discard(leader, next *machine) {
 	s.await(next.name+" to be in sync", func() bool { return next.inSync(s.log.row()) })
 	s.crashNodes(slices.DeleteFunc(s.where(true), func(m *machine) bool { return m == leader })...)
 	checked(s.produceOn(leader, s.log, acksLeader, "discarded"))(s.world)
+	s.discardedAt = append(s.discardedAt, len(s.values))
 	s.failOver(s.log, next, leader)
 }
 
