@@ -110,7 +110,6 @@ func (u *catalogUpdater) flushCluster(ctx context.Context, consequence string) e
 func (h *host) resignLoop(ctx context.Context) {
 	pause.Every(ctx, guardEvery, func(ctx context.Context) {
 		_ = h.withdraw(ctx, h.sharedISRs()) // the next pass retries
-		h.renewUnconfirmed(ctx)
 		rules := map[tiers.PartitionID]cluster.Rule{}
 		for _, e := range h.catalog.Load().entries {
 			for i, p := range e.topic.Partitions {

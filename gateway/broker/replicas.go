@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
@@ -156,6 +157,20 @@ func (b *Broker) VerifyFollowers(
 	return out
 }
 
+// RestoreFollowers makes the running followers copy the oldest records that they and the bucket lack, as after an
+// undone trim. It runs on the leader, and fails if one is not ready. VerifyFollowers reports any other failure.
+func (b *Broker) RestoreFollowers(ctx context.Context, tp tiers.TopicPartition) error {
+	requests := b.toFollowers(replicaRequest{Partition: tp})
+	_, errs := b.leaders.verifyReplica.Scatter(ctx, requests, replicaRequest.node)
+	for i, err := range errs {
+		node, kind := b.o.Cluster.State().Node(requests[i].Node), tiers.KindOf(err)
+		if kind == tiers.Conflict || kind == tiers.NotLeader && node != nil && node.Status == cluster.Online {
+			return tiers.E(tiers.Conflict, "verify", tp.String(), "the follower on node %d: %w", requests[i].Node, err)
+		}
+	}
+	return nil
+}
+
 // replicaState is a follower's response to a request to verify.
 type replicaState struct {
 	partition.Verified
@@ -169,6 +184,9 @@ func (b *Broker) verifyLocalReplica(ctx context.Context, r replicaRequest) (out 
 	o, err := b.Owner(r.Partition.Topic, r.Partition.Partition)
 	if err != nil {
 		return out, err
+	}
+	if o.Unaligned() { // its log start may still fall
+		return out, tiers.E(tiers.Conflict, "", "", "the replica is comparing its log with the leader's; try again")
 	}
 	out.Verified, out.Damage, err = o.RepairDisk(ctx, r.From, r.End, r.Deep)
 	out.Refetches, out.Start = o.Incomplete(), o.View().LocalLogStart

@@ -69,19 +69,3 @@ func (h *host) awaitRenewal(ctx context.Context, s *slot) *slot {
 	}
 	return next
 }
-
-// renewUnconfirmed ends the epochs of the leaders that must compare their logs with a replica that has returned. The
-// next call retries a failure.
-func (h *host) renewUnconfirmed(ctx context.Context) {
-	rules := map[tiers.PartitionID]cluster.Rule{}
-	for _, s := range h.catalog.Load().slots() {
-		if o := s.state.Load().owner; o != nil && o.MustAskAgain() {
-			rules[s.identity.ID] = cluster.Renew(o.Identity().Epoch)
-		}
-	}
-	if len(rules) > 0 {
-		errs := h.o.Cluster.Apply(ctx, "compare leader epochs", rules)
-		h.o.Log.Info("beginning new leader epochs to compare the records of an undone trim with replicas that have returned",
-			"partitions", len(rules), "failed_partitions", len(errs))
-	}
-}

@@ -53,6 +53,11 @@ func (w *world) hideDivergence(p *partition, a, c *machine, beforeTrim func()) {
 	w.produce(p, "replacement")
 	beforeTrim()
 	w.produce(p, "kept")
+	w.trimOverDivergence(p, a, c)
+}
+
+// trimOverDivergence trims the log of a to offset 2, where that of the crashed c ends, and starts all nodes.
+func (w *world) trimOverDivergence(p *partition, a, c *machine) {
 	checked(w.awaitLeader(p).DeleteRecords(w.ctx, 2))(w)
 	c.followAsReleased(a, 2)
 	w.startNodes(slices.DeleteFunc(slices.Clone(w.machines), func(m *machine) bool { return m.running() != nil })...)
@@ -139,22 +144,105 @@ func TestHiddenDivergenceWithoutTheTrueRecordIsALoss(t *testing.T) {
 	})
 }
 
-// c is elected without the only replica that shows its divergence, and asks again once that has returned.
-func TestHiddenDivergenceOutlastsNoStoppedReplica(t *testing.T) {
-	directed(t, func(w *world, a, _, c *machine) {
-		p := w.createOld(settings{}, c, a)
+// c is elected without the only replica that shows its divergence.
+func TestHiddenDivergenceAwaitsAStoppedReplica(t *testing.T) {
+	for _, accepts := range []bool{false, true} {
+		t.Run(fmt.Sprint("accepts ", accepts), func(t *testing.T) {
+			directed(t, func(w *world, a, _, c *machine) {
+				p := w.createOld(settings{}, c, a)
+				older := w.stores().clone()
+				w.hideDivergence(p, a, c, func() {})
+				w.restoreSharedStores(older)
+				forgetTrims(a, c)
+				w.applyRecover(recoverOn(c, nil))
+				w.own.setLost(false)
+				w.startInTurn(2, 1)
+				w.rejected(c.electIn("t"), "no other copy confirms the trimmed records")
+				if !accepts {
+					w.startInTurn(0)
+					w.must(c.admin().Reopen(w.ctx, "t", 0, false))
+					w.wantNoRevival(p)
+					w.wantFromEachLeader(p, []*machine{a, c}, atOffsets(0, "old", "replacement", "kept"))
+					return
+				}
+				w.must(c.admin().Reopen(w.ctx, "t", 0, true))
+				w.produce(p, "last")
+				c.upload(p)
+				c.evictAll(p)
+				w.startInTurn(0)
+				w.wantFromEachLeader(p, []*machine{c, a, c}, atOffsets(0, "old"), atOffsets(2, "kept", "last"))
+				w.require(c.stores("discarded") && a.stores("replacement"), "the records were not set aside")
+			})
+		})
+	}
+}
+
+// An unclean election has restored the earlier epoch, so the discarded record has the later one. Without the epochs
+// that a has kept, nothing tells this history from the opposite one.
+func TestHiddenDivergenceWithTheLaterEpoch(t *testing.T) {
+	for _, forgets := range []bool{false, true} {
+		t.Run(fmt.Sprint("forgets ", forgets), func(t *testing.T) {
+			directed(t, func(w *world, a, _, c *machine) {
+				p := w.createOld(settings{}, a, c)
+				older := w.stores().clone()
+				w.stopNodes(c)
+				w.produce(p, "restored")
+				w.failOver(p, c, a)
+				checked(w.produceOn(c, p, acksLeader, "discarded"))(w)
+				w.sleep(lease)
+				w.failOver(p, a, c)
+				w.produce(p, "kept")
+				w.trimOverDivergence(p, a, c)
+				w.elect(p, c)
+				w.stopNodes(a)
+				w.produce(p, "last")
+				w.restoreSharedStores(older)
+				forgetTrims(c)
+				want := atOffsets(0, "old", "restored")
+				if forgets {
+					forgetTrims(a)
+				}
+				w.recoverAndStartAll(a)
+				if forgets {
+					w.sleep(time.Minute)
+					w.must(containing(checked(a.conditions())(w), "offsets [1,2); node 1 has records there"))
+					w.must(a.admin().Reopen(w.ctx, "t", 0, true))
+					want = want[:1]
+				}
+				w.wantFromEachLeader(p, []*machine{c, a, c}, want, atOffsets(2, "kept", "last"))
+				w.require(c.stores("discarded") && a.stores("restored"), "a record was deleted")
+			})
+		})
+	}
+}
+
+// b has no trimmed record and leads first, so it has no epochs with which c could compare its own.
+func TestLeaderThatHasKeptATrimConfirmsNoEpochs(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p := w.createOn("t", settings{"min.insync.replicas": "1", "remote.storage.enable": "false"}, c, a, b)
+		w.produce(p, "old")
+		w.awaitInSync(p, a, b, c)
 		older := w.stores().clone()
 		w.hideDivergence(p, a, c, func() {})
+		w.stopNodes(b)
+		w.wipeNodes(b)
+		w.startNodes(b)
+		w.sleep(time.Minute)
+		w.elect(p, b)
+		w.stopNodes(a, c)
+		w.produce(p, "last")
 		w.restoreSharedStores(older)
 		forgetTrims(a, c)
-		w.applyRecover(recoverOn(c, nil))
-		w.own.setLost(false)
-		w.startInTurn(2, 1)
-		w.must(c.electIn("t"))
-		w.startInTurn(0)
-		w.awaitInSync(p, a, c)
+		w.recoverAndStartAll(a)
+		w.awaitInSync(p, a, b, c)
+		w.equal(w.awaitLeader(p).View().LogStart, 2)
+
 		w.sleep(time.Minute)
+		w.stopNodes(a, b) // c then leads, and undoes the trim again when it starts
+		w.stopNodes(c)
+		w.startNodes(a, b, c)
+		w.equal(w.awaitLeader(p).Identity().Node, c.nodeID())
+		w.equal(w.awaitLeader(p).View().LogStart, 0)
 		w.wantNoRevival(p)
-		w.wantFromEachLeader(p, []*machine{a, c}, atOffsets(0, "old", "replacement", "kept"))
 	})
 }

@@ -316,6 +316,55 @@ func TestUndoneTrimReturnsTheCommittedRecordsOfAnEarlierEpoch(t *testing.T) {
 	}
 }
 
+// a has lost its checkpoints. Its first record shows that an election has cut c's log, but not where.
+func TestLostEpochsTakeNothingFromALogThatAnElectionHasCut(t *testing.T) {
+	for _, committed := range []bool{false, true} {
+		t.Run(fmt.Sprint("committed ", committed), func(t *testing.T) {
+			directed(t, func(w *world, a, _, c *machine) {
+				p := w.createOld(settings{}, c, a)
+				older := w.stores().clone()
+				w.crashNodes(a)
+				for range 3 {
+					checked(w.produceOn(c, p, acksLeader, "discarded"))(w)
+				}
+				if committed {
+					w.sleep(time.Minute)
+				}
+				w.failOver(p, a, c)
+				w.produce(p, "replacement")
+				a.upload(p)
+				a.evictAll(p)
+				w.must(a.configure(p, settings{"local.retention.bytes": "-2"}))
+				w.produce(p, "last")
+				w.restoreSharedStores(older)
+				a.removeFiles("*-checkpoint")
+				w.recoverAndStartAll(a)
+				w.sleep(time.Minute)
+				w.must(containing(checked(a.conditions())(w), "nor the leader epochs of offsets [1,2); node 3 has"))
+			})
+		})
+	}
+}
+
+// The log has one epoch on both sides of the trim, so no replica can have other records below it.
+func TestUndoneTrimWithinAnEpochAwaitsNoReplica(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p := w.createOn("t", settings{"min.insync.replicas": "1", "remote.storage.enable": "false"}, a, b)
+		w.awaitInSync(p, a, b)
+		older := w.stores().clone()
+		w.produce(p, "returns")
+		w.produce(p, "kept")
+		checked(w.awaitLeader(p).DeleteRecords(w.ctx, 1))(w)
+		w.restoreSharedStores(older)
+		forgetTrims(a, b)
+		w.applyRecover(recoverOn(a, nil))
+		w.own.setLost(false)
+		w.startInTurn(0, 2)
+		w.must(a.electIn("t"))
+		w.wantValues(p, "returns", "kept")
+	})
+}
+
 // The restored database has the only copy of offset 1 as an unfinished upload.
 func TestUndoneTrimFinishesAnInterruptedUpload(t *testing.T) {
 	directed(t, func(w *world, a, b, _ *machine) {
@@ -392,7 +441,11 @@ func TestFollowerUndoesATrimWithItsLeader(t *testing.T) {
 				w.restoreSharedStores(older)
 				w.recoverAndStartAll(a)
 				w.equal(w.awaitLeader(p).Identity().Node, a.nodeID())
-				w.wantFromEachLeader(p, []*machine{b, a}, atOffsets(0, "returns", "kept"))
+				w.passStatus(func(string) bool { return false })
+				w.awaitInSync(p, a, b)
+				w.crashNodes(a)
+				w.awaitInSync(p, b)
+				w.wantRecords(p, atOffsets(0, "returns", "kept"))
 			})
 		})
 	}

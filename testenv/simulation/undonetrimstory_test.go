@@ -46,7 +46,7 @@ func (s *trimStory) play() {
 	older := s.stores().clone()
 	s.change(3 + s.draw.below(6))
 	if s.draw.oneIn(3) {
-		s.trimOverDivergence()
+		s.divergeAndTrim()
 	} else {
 		s.trim()
 	}
@@ -157,8 +157,8 @@ func (s *trimStory) trim() {
 	s.sleep(lease)
 }
 
-// trimOverDivergence replaces the leader, and trims the log to the end of its discarded record.
-func (s *trimStory) trimOverDivergence() {
+// divergeAndTrim replaces the leader, and trims the log to the end of its discarded record.
+func (s *trimStory) divergeAndTrim() {
 	s.startNodes(s.where(false)...)
 	s.awaitInSync(s.log, s.replicas...)
 	s.diverged, s.hiddenAt = s.leaderOf(s.log), len(s.values)

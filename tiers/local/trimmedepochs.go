@@ -74,7 +74,7 @@ func (l *Log) ForgottenBelow() tiers.Offset {
 	return l.integrity.Forgotten
 }
 
-// ConfirmEpochs records that the lineage has been compared with that of every other replica.
+// ConfirmEpochs records that the lineage is that of a leader, which has compared it with the other copies.
 func (l *Log) ConfirmEpochs() {
 	if l.integrity.Forgotten > 0 {
 		l.setForgotten(0)

@@ -69,7 +69,7 @@ type logStartResult struct {
 // already be higher. The offset is durable in the control database, the bucket and on disk, and
 // visible to readers, before the call returns; data is deleted in the background. An offset above
 // the high watermark fails with OffsetOutOfRange (B2). If the log start is already at or above upTo, the call stores
-// nothing, so the bucket may still lack an advance that did not wait for it.
+// only one that a rollback has undone, so the bucket may still lack an advance that did not wait for it.
 func (o *Owner) DeleteRecords(ctx context.Context, upTo tiers.Offset) (tiers.Offset, error) {
 	return o.deleteRecords(ctx, upTo, false)
 }

@@ -256,8 +256,7 @@ type Owner struct {
 	metrics *metrics.Set
 	reader  *read.Reader
 
-	unasked   []tiers.NodeID // see state.unasked
-	keptStart tiers.Offset   // see state.keptStart
+	keptStart tiers.Offset // see state.keptStart
 
 	config           atomic.Pointer[Config] // the settings that Append validates against
 	view             atomic.Pointer[View]

@@ -70,8 +70,6 @@ type state struct {
 	// records are uploaded, so their offsets must not be assigned again.
 	damagedUpload tiers.RemoteSegment
 
-	unasked []tiers.NodeID // the replicas without which an opening leader has kept its forgotten epochs
-
 	// Followers only.
 	leaderHighWatermark tiers.Offset
 	matched             tiers.Offset // the leader is known to have the same records below it, as durably as required

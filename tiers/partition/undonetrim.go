@@ -11,7 +11,6 @@ package partition
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
@@ -25,17 +24,16 @@ import (
 
 // needsAlignment is the initial value of state.unaligned. A blank log takes its leader's start in any case.
 func (s *state) needsAlignment() bool {
-	return s.local.GuessedBelow() > 0 || s.local.ForgottenBelow() > 0 || !s.blank && s.local.KeepsTrim(s.id.LogStart)
+	return s.local.GuessedBelow() > 0 || s.local.ForgottenBelow() > 0 || !s.blank && s.keepsTrim(s.id.LogStart)
 }
 
-// MustAskAgain reports whether a leader has opened without the epochs of a replica that now follows it. That one may
-// show some of its records as discarded, so the caller should start a new leader epoch.
-func (o *Owner) MustAskAgain() bool {
-	return slices.ContainsFunc(o.unasked, func(node tiers.NodeID) bool {
-		_, fetched := o.progress.Latest(node)
-		return fetched
-	})
+// keepsTrim is local.Log.KeepsTrim after a possible rollback. Otherwise only an accepted loss leaves such a start.
+func (s *state) keepsTrim(start tiers.Offset) bool {
+	return s.comparer.known().Possible > 0 && s.local.KeepsTrim(start)
 }
+
+// Unaligned reports whether a follower has yet to compare its log start and its earliest epochs with its leader's.
+func (o *Owner) Unaligned() bool { return o.View().unaligned }
 
 // keptStart returns the log start of an opening classic leader if the control database has a lower one, or else
 // NoOffset. A follower that still has earlier records would serve them after its next start and election.
@@ -72,9 +70,9 @@ func (o *Owner) alignWithLeader(ctx context.Context, sent Position, b Beyond) er
 	if err != nil {
 		return tiers.E(tiers.Other, op, o.place, "%w", err)
 	}
-	leader := repair.Epochs{Unconfirmed: true} // an earlier release sends none
-	if page.Epochs != nil {
-		leader = *page.Epochs
+	var leader tiers.Lineage
+	if page.Epochs != nil { // an earlier release sends none
+		leader = page.Epochs.Lineage
 	}
 	return o.try(ctx, op, func(s *state) error {
 		if closed := s.checkOpen(); closed != nil || sent.tokens != s.tokens() {
@@ -89,31 +87,31 @@ func (o *Owner) alignWithLeader(ctx context.Context, sent Position, b Beyond) er
 	})
 }
 
-func (s *state) onLeaderEpochs(ctx context.Context, leader repair.Epochs, logStart tiers.Offset) error {
+func (s *state) onLeaderEpochs(ctx context.Context, leader tiers.Lineage, logStart tiers.Offset) error {
 	if below := s.local.ForgottenBelow(); below > 0 {
-		known := plan.CorrectEpochs(s.knownEpochs(), below, witnessOf(s.id.Leader, leader))
-		lineage := s.completeEpochs(plan.ExtendEpochs(known, leader.Lineage))
+		known, _ := plan.CorrectEpochs(s.knownEpochs(), below, plan.EpochWitness{Lineage: leader, Confirmed: true})
+		lineage := s.completeEpochs(plan.ExtendEpochs(known, leader))
 		if err := s.dropDiscarded(ctx, lineage); err != nil {
 			return err
 		}
 		if err := s.storeEpochs(lineage); err != nil {
 			return err
 		}
+		if leader.EpochFor(s.local.LogStart()) != tiers.NoEpoch { // a leader that has kept the trim confirms nothing
+			s.local.ConfirmEpochs()
+		}
 	}
-	if err := s.extendEpochs(leader.Lineage); err != nil {
+	if err := s.extendEpochs(leader); err != nil {
 		return err
 	}
-	if !leader.Unconfirmed {
-		s.local.ConfirmEpochs()
-	}
-	return s.lowerStart(leader.Lineage, logStart)
+	return s.lowerStart(leader, logStart)
 }
 
 // lowerStart moves the log start down to the leader's, if the leader's epochs continue into this log. The offsets in
-// between count as evicted, so a repair copies those that the bucket does not get.
+// between count as evicted, and the check after a recovery copies those that the bucket does not get.
 func (s *state) lowerStart(leader tiers.Lineage, start tiers.Offset) error {
 	lineage := plan.ExtendEpochs(s.local.Lineage(), leader)
-	if !s.local.KeepsTrim(start) || lineage.EpochFor(start) == tiers.NoEpoch {
+	if !s.keepsTrim(start) || lineage.EpochFor(start) == tiers.NoEpoch {
 		return nil
 	}
 	s.log.Warn("lowering the log start offset to the leader's, because a recovery or a rollback has undone a trim or "+

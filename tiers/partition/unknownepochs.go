@@ -19,7 +19,6 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/internal/repair"
 	"github.com/strandline-io/strandline/tiers/internal/upload"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/plan"
@@ -88,32 +87,24 @@ func (s *state) settleEpochs(o opening, uncompared bool) error {
 	if err := s.checkNotNewer(o, uncompared); err != nil { // its recovery must come before any loss is accepted
 		return err
 	}
-	answers := s.askForEpochs(o)
-	if from, end := s.local.LocalLogStart(), s.local.ForgottenBelow(); from < end && answers.unreached != nil {
-		return s.unreachedError(plan.Range{From: from, End: end}, answers.unreached)
-	}
-	var lineages []tiers.Lineage
-	for _, r := range answers.replicas {
-		lineages = append(lineages, r.Lineage)
-	}
-	lineage := plan.ExtendEpochs(known, lineages...)
-	lineage = plan.CorrectEpochs(lineage, doubtful, slices.Concat(answers.replicas, s.forgottenUploads())...)
-
+	replicas, silent, unreached := s.askForEpochs(o)
+	lineage, doubters := plan.ProveEpochs(known, doubtful, slices.Concat(replicas, s.forgottenUploads()), silent)
 	var contested []plan.ContestedEpoch
-	if s.local.GuessedBelow() > 0 {
+	if s.local.GuessedBelow() > 0 || known[0].Start < lineage[0].Start {
 		// The bucket is read again, because another leader may have uploaded since the log was opened.
 		evidence, err := s.epochEvidence(o, lineage)
 		if err != nil {
 			return err
 		}
 		evidence.LogStart, evidence.Trimmed = max(evidence.LogStart, s.local.LogStart()), s.local.ForgottenBelow()
-		evidence.Replicas, evidence.Silent = answers.replicas, answers.silent
+		evidence.Replicas, evidence.Silent = replicas, doubters
 		lineage, contested = evidence.Guess()
 	}
-	if len(contested) > 0 && answers.unreached != nil {
-		return s.unreachedError(contested[0].Range, answers.unreached)
+	if len(contested) > 0 && unreached != nil {
+		return tiers.E(tiers.TimedOut, "open", s.place, "ask for the leader epochs of offsets [%d,%d): %w; stop that "+
+			"node if it keeps failing", contested[0].From, contested[0].End, unreached)
 	}
-	if err := s.checkContested(o, contested, len(answers.silent) == 0); err != nil {
+	if err := s.checkContested(o, contested, len(silent) == 0); err != nil {
 		return err
 	}
 	if err := s.dropDiscarded(o.ctx, lineage); err != nil {
@@ -122,31 +113,12 @@ func (s *state) settleEpochs(o opening, uncompared bool) error {
 	if len(contested) > 0 {
 		return s.giveUpContested(o, lineage, contested)
 	}
-	if err := s.storeEpochs(lineage); err != nil {
-		return err
-	}
-	if len(answers.silent) == 0 {
-		s.local.ConfirmEpochs()
-	} else if s.local.ForgottenBelow() > 0 {
-		s.unasked = answers.offline
-	}
-	return nil
+	return s.confirmEpochs(lineage)
 }
 
-func (s *state) unreachedError(r plan.Range, cause error) error {
-	return tiers.E(tiers.TimedOut, "open", s.place, "ask for the leader epochs of offsets [%d,%d): %w; stop that "+
-		"node if it keeps failing", r.From, r.End, cause)
-}
-
-// epochAnswers is what the other replicas have told an opening leader.
-type epochAnswers struct {
-	replicas  []plan.EpochWitness
-	silent    []tiers.NodeID // have sent no epochs
-	offline   []tiers.NodeID // the silent ones that may send some later, unlike a node of an earlier release
-	unreached error          // of a silent one that may be running
-}
-
-func (s *state) askForEpochs(o opening) (a epochAnswers) {
+// askForEpochs returns the epochs of the other replicas, and the nodes that have sent none. unreached is the error of
+// one that may be running.
+func (s *state) askForEpochs(o opening) (replicas []plan.EpochWitness, silent []tiers.NodeID, unreached error) {
 	for _, node := range o.deps.otherNodes(s.id) {
 		var page DiskPage
 		var err error
@@ -155,39 +127,36 @@ func (s *state) askForEpochs(o opening) (a epochAnswers) {
 			defer cancel()
 			page, err = o.deps.ReadReplica(ctx, node, s.id, local.Range{})
 		})
-		if err == nil && page.Epochs != nil {
-			a.replicas = append(a.replicas, witnessOf(node, *page.Epochs))
+		if e := page.Epochs; err == nil && e != nil {
+			replicas = append(replicas, plan.EpochWitness{
+				Lineage: e.Lineage, Committed: e.Committed, Node: node, LocalStart: e.LocalStart, End: e.End,
+				Confirmed: !e.Unconfirmed,
+			})
 			continue
 		}
-		a.silent, a.unreached = append(a.silent, node), cmp.Or(a.unreached, err)
-		if page.Offline {
-			a.offline = append(a.offline, node)
-		}
+		silent, unreached = append(silent, node), cmp.Or(unreached, err)
 	}
-	return a
-}
-
-func witnessOf(node tiers.NodeID, e repair.Epochs) plan.EpochWitness {
-	return plan.EpochWitness{
-		Lineage: e.Lineage, Committed: e.Committed, Node: node, LocalStart: e.LocalStart, End: e.End,
-		Confirmed: !e.Unconfirmed,
-	}
+	return replicas, silent, unreached
 }
 
 // checkContested fails unless the loss of all ranges is accepted. answered means that all replicas have sent their
 // epochs.
 func (s *state) checkContested(o opening, contested []plan.ContestedEpoch, answered bool) error {
 	reopen := fmt.Sprintf("strandline topic reopen %s/%d", s.id.Name.Topic, s.id.Name.Partition)
-	held := "may have them, but its replica is offline or runs an earlier release: upgrade or start that node, " +
-		"with an empty disk if that is lost, and run `" + reopen + "`, or"
+	held := "may have them, but its replica is offline, runs an earlier release or needs format level 4: upgrade or " +
+		"start that node, with an empty disk if that is lost, and run `" + reopen + "`, or"
 	if answered {
-		held = "has records there that it does not know to be committed, and that an election may have discarded:"
+		held = "has records there that an election may have discarded:"
 	}
 	for _, c := range contested {
 		if lost := lostRecords(c.From, c.End); !o.deps.accepts(lost) {
-			return refuse(tiers.E(tiers.StorageFailed, "open", s.place, "the bucket and this disk have neither the "+
-				"records nor the leader epochs of offsets [%d,%d); node %d %s give up these offsets with "+
-				"`%s --accept-loss`, which sets any copy aside", c.From, c.End, c.Holder, held, reopen), lost)
+			lacks := "the bucket and this disk have neither the records nor the leader epochs"
+			if s.local.LocalLogStart() < c.End {
+				lacks = "no other copy confirms the trimmed records and the leader epochs"
+			}
+			return refuse(tiers.E(tiers.StorageFailed, "open", s.place, "%s of offsets [%d,%d); node %d %s give up "+
+				"these offsets with `%s --accept-loss`, which sets any copy aside",
+				lacks, c.From, c.End, c.Holder, held, reopen), lost)
 		}
 	}
 	return nil
@@ -205,7 +174,7 @@ func (s *state) giveUpContested(o opening, lineage tiers.Lineage, contested []pl
 	if err != nil {
 		return err
 	}
-	if err := s.storeEpochs(lineage); err != nil {
+	if err := s.confirmEpochs(lineage); err != nil {
 		return err
 	}
 	for _, l := range losses {
@@ -264,6 +233,15 @@ func (s *state) completeEpochs(known tiers.Lineage) tiers.Lineage {
 func (s *state) storeEpochs(lineage tiers.Lineage) error {
 	s.incarnation++
 	return s.local.SettleEpochs(lineage)
+}
+
+// confirmEpochs stores the lineage with which a leader continues. Its followers take that, whatever they have.
+func (s *state) confirmEpochs(lineage tiers.Lineage) error {
+	if err := s.storeEpochs(lineage); err != nil {
+		return err
+	}
+	s.local.ConfirmEpochs()
+	return nil
 }
 
 // yieldEpochs gives the offsets of accepted losses the epochs that their leader has guessed, so that the log then

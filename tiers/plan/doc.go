@@ -78,7 +78,8 @@
 //     removed their offsets. It accepts no other record there, and makes no replica drop one until
 //     that loss is accepted (unknownepochs.go).
 //   - R23: A replica that has undone a trim without its epochs compares them with the other copies.
-//     One that differs below a common epoch can show its records as discarded (hiddendivergence.go).
+//     One that differs below a common epoch can show its records as discarded, so it leads only once
+//     all have answered or the loss is accepted (hiddendivergence.go).
 //
 // Retention stops at records that are only on disk, because any remote segments after them are
 // newer. It first checks only the oldest segment and the total size, so checking an idle partition

@@ -3,8 +3,8 @@ package plan
 // A leader has no epochs below its log start, so it cannot tell a follower that its records there were discarded.
 // Release 0.6.0 let that follower continue after them, and a rollback that undoes the trim exposes them (R23). Logs
 // that have the same epoch are equal up to its start (B4), so two copies that differ below a common epoch show that
-// case. A copy that has always known its epochs there is right. Between two others, the later epoch at the last offset
-// that differs wins, as it does in a rebuild.
+// case. The earliest start of an epoch is the true one. Any other difference needs a confirmed copy, because an unclean
+// election can have restored the earlier epoch.
 
 import (
 	"slices"
@@ -12,11 +12,41 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
+// ProveEpochs returns the part of a leader's lineage that the other copies prove, or at least cannot refute. own is
+// doubtful below an offset. The result leaves out the epochs for which doubters may have others: those are the silent
+// replicas, or else one whose log differs.
+func ProveEpochs(
+	own tiers.Lineage, below tiers.Offset, others []EpochWitness, silent []tiers.NodeID,
+) (known tiers.Lineage, doubters []tiers.NodeID) {
+	var all, confirmed []tiers.Lineage
+	for _, w := range others {
+		if all = append(all, w.Lineage); w.Confirmed {
+			confirmed = append(confirmed, w.Lineage)
+		}
+	}
+	known, disputed := CorrectEpochs(ExtendEpochs(own, all...), below, others...)
+	doubters, from := silent, disputed.End
+	if doubtful := known.TruncateEnd(below + 1); len(silent) > 0 && len(doubtful) > 0 {
+		from = doubtful[len(doubtful)-1].Start // discarded records end where an epoch begins
+	}
+	if len(silent) == 0 && disputed.End > 0 {
+		doubters = []tiers.NodeID{disputed.Node}
+	}
+	return ExtendEpochs(known.TruncateStart(from), confirmed...), doubters
+}
+
+// DisputedEpochs is the last difference that nothing decides. It is zero if there is none.
+type DisputedEpochs struct {
+	End  tiers.Offset
+	Node tiers.NodeID // that has other epochs below End
+}
+
 // CorrectEpochs returns own, with the epochs of any other copy that shows its records as discarded. It changes no
 // offset from below on.
-func CorrectEpochs(own tiers.Lineage, below tiers.Offset, others ...EpochWitness) tiers.Lineage {
-	confirmed := slices.DeleteFunc(slices.Clone(others), func(w EpochWitness) bool { return !w.Confirmed })
-	for _, w := range slices.Concat(others, confirmed) { // those have the last word
+func CorrectEpochs(
+	own tiers.Lineage, below tiers.Offset, others ...EpochWitness,
+) (_ tiers.Lineage, disputed DisputedEpochs) {
+	for _, w := range others {
 		other := w.proven()
 		i, j := lastCommonEpoch(own, other)
 		for i > 0 && j >= 0 && own[i] == other[j] {
@@ -25,10 +55,12 @@ func CorrectEpochs(own tiers.Lineage, below tiers.Offset, others ...EpochWitness
 		if i < 0 || j < 0 {
 			continue
 		}
-		end, refuted := own[i].Start, other[j].Start < own[i].Start // no record precedes the start of its epoch
+		end, refuted := own[i].Start, other[j].Start < own[i].Start
 		if own[i].Epoch != other[j].Epoch {
-			end = own[i+1].Start
-			refuted = own[i].Epoch < other[j].Epoch || w.Confirmed && w.LocalStart < end
+			end, refuted = own[i+1].Start, w.Confirmed
+			if !refuted && disputed.End < end && end <= below {
+				disputed = DisputedEpochs{end, w.Node}
+			}
 		}
 		if refuted && end <= below {
 			corrected := own.TruncateEnd(other[0].Start)
@@ -38,7 +70,7 @@ func CorrectEpochs(own tiers.Lineage, below tiers.Offset, others ...EpochWitness
 			own = corrected
 		}
 	}
-	return own
+	return own, disputed
 }
 
 // proven returns the lineage of a copy without the start of its first epoch, unless its own batches show that. A

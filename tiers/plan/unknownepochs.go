@@ -5,7 +5,7 @@ package plan
 // first epoch that this one knows proves the earlier ones. Without such a copy, committed records are the best
 // evidence, as in a rebuild: only an unclean election discards them, and only a later epoch shows that. Records
 // above a replica's high watermark can have been acknowledged too, or discarded by any election. They count unless a
-// trim has removed their offsets, after which no record there must be kept.
+// trim has removed their offsets, after which no record there must be kept, or an election has visibly cut that log.
 
 import (
 	"cmp"
@@ -60,7 +60,7 @@ type UnknownEpochs struct {
 	// Interrupted has the unfinished uploads, whose records were committed too.
 	Interrupted []EpochWitness
 	Replicas    []EpochWitness
-	Silent      []tiers.NodeID // the replicas that have not answered
+	Silent      []tiers.NodeID // the replicas that have not answered, or whose epochs are disputed
 }
 
 // ContestedEpoch is a range whose epochs no copy proves, although a replica may have records there.
@@ -110,11 +110,7 @@ func (u UnknownEpochs) continuing(uploaded EpochWitness) (out []EpochWitness) {
 		witnesses = slices.Concat(witnesses, u.Replicas)
 	}
 	for _, w := range witnesses {
-		whole := w
-		whole.Committed = max(w.Committed, w.End)
-		if whole.before(u.Known[0]).Committed > u.Trimmed {
-			w = whole
-		}
+		w.Committed = u.credible(w)
 		w = w.before(u.Known[0])
 		if len(w.Lineage) == 0 || w.Committed <= uploaded.Committed || w.Lineage.Last() < uploaded.Lineage.Last() {
 			continue
@@ -132,6 +128,20 @@ func (u UnknownEpochs) continuing(uploaded EpochWitness) (out []EpochWitness) {
 		return cmp.Or(cmp.Compare(a.Lineage.Last(), b.Lineage.Last()), cmp.Compare(a.Committed, b.Committed))
 	})
 	return out
+}
+
+// credible returns the end of the records of w that count as committed. If a replica has other records at the first
+// known offset, an election has cut its log there or anywhere before, and an unclean one if those were committed.
+func (u UnknownEpochs) credible(w EpochWitness) tiers.Offset {
+	first, whole := u.Known[0], w
+	whole.Committed = max(w.Committed, w.End)
+	switch cut := first.Start < w.End && w.Lineage.EpochFor(first.Start) != first.Epoch; {
+	case cut && first.Start < w.Committed:
+		return 0
+	case !cut && u.Trimmed < whole.before(first).Committed:
+		return whole.Committed
+	}
+	return w.Committed
 }
 
 // holder returns a replica that may have records in a range, unless the preceding epoch shows them as discarded.

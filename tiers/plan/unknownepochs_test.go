@@ -68,6 +68,13 @@ func TestUnknownEpochsComeFromCommittedRecords(t *testing.T) {
 			change: func(u *UnknownEpochs) { u.Trimmed = 0 },
 			others: []EpochWitness{replica(20, 45, 1, 0), replica(20, 35, 1, 0, 3, 30)}, want: "{1:0, 3:30, 5:50} []",
 		},
+		"an uncommitted tail that an election has cut": {
+			change: func(u *UnknownEpochs) { u.Trimmed = 0 },
+			others: []EpochWitness{replica(30, 60, 1, 0)}, want: "{1:0, 5:30} [{{30 50} 5 2}]",
+		},
+		"committed records that an election has cut": {
+			others: []EpochWitness{replica(55, 60, 1, 0)}, want: "{1:0, 5:20} [{{20 50} 5 2}]",
+		},
 		"an uncommitted tail and a stopped replica": {
 			change: func(u *UnknownEpochs) { u.Trimmed, u.Silent = 0, []tiers.NodeID{3} },
 			others: []EpochWitness{replica(20, 50, 1, 0)}, want: "{1:0, 5:20} [{{20 50} 5 3}]",

@@ -58,6 +58,9 @@ func (s *Survey) PlanStart(ctx context.Context, c Choice) (*Plan, error) {
 		s.addUnseenDisks(p)
 	case s.marked || s.Unmarked() || c.FromBackup || s.previous:
 		p.Summary = "finish an earlier recovery with the next start"
+		if !s.marked && !s.Unmarked() && !c.FromBackup {
+			p.Summary = "continue from the previous database, and leave the new one unused"
+		}
 		s.addUnseenDisks(p)
 		s.addUnseenRecords(p, extents)
 	case s.behind > 0:

@@ -312,7 +312,7 @@ func (t *TakeOver) verifyPage(ctx context.Context, p page) (page, error) {
 		return p, err
 	}
 	if p.Unreadable == 0 {
-		return p, uploadInherited(ctx, o)
+		return p, t.spreadInherited(ctx, o)
 	}
 	if !counting {
 		_ = o.UploadDiskOnly(ctx) // it fails at the gap, but the segments after it are still uploaded
@@ -324,6 +324,16 @@ func (t *TakeOver) verifyPage(ctx context.Context, p page) (page, error) {
 		}
 	}
 	return p, nil
+}
+
+// spreadInherited ensures that the classic records on a leader's disk outlast it. Those that stay out of the bucket can
+// be missing from followers that count as in sync, because those only fetch from the end of their logs.
+func (t *TakeOver) spreadInherited(ctx context.Context, o *partition.Owner) error {
+	err := uploadInherited(ctx, o)
+	if err != nil || o.Identity().Seal.Sealed() || o.Uploaded(0, inheritedEnd(o)) {
+		return err
+	}
+	return t.broker.RestoreFollowers(ctx, o.Identity().Name)
 }
 
 // uploadInherited uploads the classic records that a leader has found on its disk, because the bucket may have lost
