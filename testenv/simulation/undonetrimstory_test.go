@@ -56,7 +56,7 @@ func (s *trimStory) play() {
 	survivors, history := s.survivors(), atOffsets(0, s.values...)
 	for _, at := range s.discardedAt {
 		// A record may return only if its replacement is gone, and so are the epochs that showed the election.
-		if !s.isOnADisk(s.values[at]) && (s.diverged != nil && at == s.hiddenAt || lostAllEpochs && at >= s.start) {
+		if !s.isOnADisk(s.values[at]) && (s.diverged != nil && at == s.hiddenAt || lostAllEpochs) {
 			history = append(history, atOffsets(int64(at), "discarded")...)
 		}
 	}

@@ -20,7 +20,8 @@ func ProveEpochs(
 ) (known tiers.Lineage, doubters []tiers.NodeID) {
 	var all, confirmed []tiers.Lineage
 	for _, w := range others {
-		if all = append(all, w.Lineage); w.Confirmed {
+		all = append(all, w.Lineage)
+		if w.Confirmed {
 			confirmed = append(confirmed, w.Lineage)
 		}
 	}
