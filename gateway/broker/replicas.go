@@ -186,7 +186,8 @@ func (b *Broker) verifyLocalReplica(ctx context.Context, r replicaRequest) (out 
 		return out, err
 	}
 	if o.Unaligned() { // its log start may still fall
-		return out, tiers.E(tiers.Conflict, "", "", "the replica is comparing its log with the leader's; try again")
+		return out, tiers.E(tiers.Conflict, "", "", "the replica has yet to compare its log with the leader's; "+
+			"if that persists, the node's log has the cause")
 	}
 	out.Verified, out.Damage, err = o.RepairDisk(ctx, r.From, r.End, r.Deep)
 	out.Refetches, out.Start = o.Incomplete(), o.View().LocalLogStart

@@ -60,10 +60,14 @@ func (w *world) hideDivergence(p *partition, a, c *machine, beforeTrim func()) {
 func (w *world) trimOverDivergence(p *partition, a, c *machine) {
 	checked(w.awaitLeader(p).DeleteRecords(w.ctx, 2))(w)
 	c.followAsReleased(a, 2)
-	w.startNodes(slices.DeleteFunc(slices.Clone(w.machines), func(m *machine) bool { return m.running() != nil })...)
+	w.startNodes(w.stoppedMachines()...)
 	w.awaitEqual("the trim of c", func() any { return c.localStart(p) }, tiers.Offset(2))
 	w.await("c to be in sync", func() bool { return c.inSync(p.row()) })
 	w.require(c.stores("discarded"), "the divergence was not hidden")
+}
+
+func (w *world) stoppedMachines() []*machine {
+	return slices.DeleteFunc(slices.Clone(w.machines), func(m *machine) bool { return m.running() != nil })
 }
 
 // wantNoRevival requires a leader to serve no discarded record, even while it awaits the true one.
@@ -245,4 +249,62 @@ func TestLeaderThatHasKeptATrimConfirmsNoEpochs(t *testing.T) {
 		w.equal(w.awaitLeader(p).View().LogStart, 0)
 		w.wantNoRevival(p)
 	})
+}
+
+// a has kept its trim, but remembers the epochs below its log start.
+func TestHiddenDivergenceYieldsToAReplicaThatHasKeptItsTrim(t *testing.T) {
+	directed(t, func(w *world, a, _, c *machine) {
+		p, older := w.createEmpty("true", c, a)
+		w.produce(p, "old")
+		w.hideDivergence(p, a, c, func() { a.upload(p) })
+		w.await("the deletion", func() bool { return !a.stores("replacement") })
+		w.elect(p, c)
+		w.stopNodes(a)
+		w.produce(p, "last")
+		w.restoreSharedStores(older)
+		forgetTrims(c)
+		w.recoverAndStartAll(a)
+		w.wantNoRevival(p)
+	})
+}
+
+// The true record at offset 1 is aborted at offset 2, where c's log has a marker without a transaction.
+func TestHiddenDivergenceExposesNoAbortedRecord(t *testing.T) {
+	for _, leads := range []bool{false, true} {
+		t.Run(fmt.Sprint("leads ", leads), func(t *testing.T) {
+			directed(t, func(w *world, a, _, c *machine) {
+				p, _ := w.createEmpty("false", c, a)
+				w.produce(p, "old")
+				pr, older := w.patientProducer(), w.stores().clone()
+				w.crashNodes(a)
+				checked(w.produceOn(c, p, acksLeader, "discarded"))(w)
+				w.sleep(lease)
+				w.failOver(p, a, c)
+				pr.begin(false, p)
+				w.eventually("the abort", func() error { return pr.end(false) })
+				w.awaitEqual("the marker", func() any { return w.awaitLeader(p).View().LastStable }, 3)
+				w.produce(p, "kept")
+				w.trimOverDivergence(p, a, c)
+				shorter := c
+				if leads {
+					w.elect(p, c)
+					shorter = a
+				}
+				w.stopNodes(shorter)
+				w.produce(p, "last")
+				w.restoreSharedStores(older)
+				forgetTrims(a, c)
+				w.recoverAndStartAll(a)
+				w.passStatus(func(string) bool { return leads })
+				for _, leader := range []*machine{c, a} {
+					w.elect(p, leader)
+					w.verifyDeeply(p)
+					committed := w.committedKeys("t")
+					_, aborted := committed[1]
+					_, kept := committed[3]
+					w.require(kept && !aborted, "%s serves the offsets of %v", leader.name, committed)
+				}
+			})
+		})
+	}
 }

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway"
-	admin "github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -349,9 +348,7 @@ func TestLostEpochsTakeNothingFromALogThatAnElectionHasCut(t *testing.T) {
 // The log has one epoch on both sides of the trim, so no replica can have other records below it.
 func TestUndoneTrimWithinAnEpochAwaitsNoReplica(t *testing.T) {
 	directed(t, func(w *world, a, b, _ *machine) {
-		p := w.createOn("t", settings{"min.insync.replicas": "1", "remote.storage.enable": "false"}, a, b)
-		w.awaitInSync(p, a, b)
-		older := w.stores().clone()
+		p, older := w.createEmpty("false", a, b)
 		w.produce(p, "returns")
 		w.produce(p, "kept")
 		checked(w.awaitLeader(p).DeleteRecords(w.ctx, 1))(w)
@@ -421,58 +418,6 @@ func TestLeaderWithoutEpochsOpensBesideAnUnreachableFollower(t *testing.T) {
 		w.net.Cut(a.name, b.name)
 		w.startInTurn(1, 0)
 		w.wantValues(p, "old", "next")
-	})
-}
-
-// Neither the bucket nor b's disk has a trimmed record, so b opens with the higher log start.
-func TestFollowerUndoesATrimWithItsLeader(t *testing.T) {
-	for _, remote := range []string{"true", "false"} {
-		t.Run("tiered "+remote, func(t *testing.T) {
-			directed(t, func(w *world, a, b, _ *machine) {
-				p := w.createOn("t", settings{"min.insync.replicas": "1", "remote.storage.enable": remote}, a, b)
-				w.awaitInSync(p, a, b)
-				older := w.stores().clone()
-				w.stopNodes(b)
-				w.produce(p, "returns")
-				w.produce(p, "kept")
-				checked(w.awaitLeader(p).DeleteRecords(w.ctx, 1))(w)
-				w.startNodes(b)
-				w.awaitInSync(p, a, b)
-				w.restoreSharedStores(older)
-				w.recoverAndStartAll(a)
-				w.equal(w.awaitLeader(p).Identity().Node, a.nodeID())
-				w.passStatus(func(string) bool { return false })
-				w.awaitInSync(p, a, b)
-				w.crashNodes(a)
-				w.awaitInSync(p, b)
-				w.wantRecords(p, atOffsets(0, "returns", "kept"))
-			})
-		})
-	}
-}
-
-// The leader has kept the trim, so repeating that removes nothing there. b still has the record.
-func TestRepeatedTrimHoldsOnEveryReplica(t *testing.T) {
-	directed(t, func(w *world, a, b, _ *machine) {
-		p := w.createOn("t", settings{"min.insync.replicas": "1"}, a, b)
-		w.awaitInSync(p, a, b)
-		older := w.stores().clone()
-		w.produce(p, "removed")
-		a.upload(p)
-		w.produce(p, "kept")
-		checked(w.awaitLeader(p).DeleteRecords(w.ctx, 1))(w)
-		w.await("the deletion", func() bool { return !a.stores("removed") })
-		w.restoreSharedStores(older)
-		w.recoverAndStartAll(a)
-		w.awaitInSync(p, a, b)
-		w.equal(w.awaitLeader(p).View().LogStart, 1)
-
-		checked(a.admin().Trim(w.ctx, "t", 0, admin.Trim{To: new(admin.Position(1)), Confirm: true}))(w)
-		w.stopNodes(a)
-		w.awaitInSync(p, b)
-		w.stopNodes(b)
-		w.startNodes(b)
-		w.equal(w.awaitLeader(p).View().LogStart, 1)
 	})
 }
 

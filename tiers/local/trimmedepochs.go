@@ -65,6 +65,14 @@ func (p *opening) withTrimmed(l tiers.Lineage, first tiers.Offset) (tiers.Lineag
 	return in.Trimmed.before(l, began).TruncateStart(p.saved.start), err
 }
 
+// RememberedLineage returns the lineage with the epochs below the log start, or nil if those are not confirmed.
+func (l *Log) RememberedLineage() tiers.Lineage {
+	if l.integrity.Forgotten > 0 || l.guessedBelow > 0 {
+		return nil
+	}
+	return l.integrity.Trimmed.before(l.lineage, l.LogStart())
+}
+
 // ForgottenBelow returns the offset below which the log has undone a trim whose leader epochs it had not kept, until
 // ConfirmEpochs. Its own batches there can be discarded ones (R23). The result is 0 if there are no such offsets.
 func (l *Log) ForgottenBelow() tiers.Offset {

@@ -118,6 +118,7 @@ func (s *state) dropAcceptedLosses(o opening) error {
 	}
 	var ranges, kept []local.Range
 	for _, loss := range losses {
+		s.startsAfterLoss = s.startsAfterLoss || loss.Offsets.To == s.local.LogStart()
 		for _, own := range upload.SplitGap(s.local.Lineage(), loss.Offsets.From, min(loss.Offsets.To, s.local.LogEnd())) {
 			if own.Epoch < loss.Epoch && loss.SetAside { // the leader's epoch there may be a guess
 				s.contestedEnd = max(s.contestedEnd, own.End)

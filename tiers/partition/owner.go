@@ -256,7 +256,8 @@ type Owner struct {
 	metrics *metrics.Set
 	reader  *read.Reader
 
-	keptStart tiers.Offset // see state.keptStart
+	keptStart  tiers.Offset  // see state.keptStart
+	keptEpochs tiers.Lineage // see state.keptEpochs
 
 	config           atomic.Pointer[Config] // the settings that Append validates against
 	view             atomic.Pointer[View]

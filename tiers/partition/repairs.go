@@ -62,7 +62,7 @@ func (o *Owner) ReadDisk(ctx context.Context, want local.Range) (DiskPage, error
 	var epochs *repair.Epochs
 	if want.From == want.To { // even from a log that awaits proof, which only an open leader can give
 		epochs = &repair.Epochs{
-			Lineage: v.log.LocalLineage.TruncateStart(v.guessedBelow), End: v.LocalLogEnd,
+			Lineage: plan.ExtendEpochs(v.log.LocalLineage.TruncateStart(v.guessedBelow), o.keptEpochs), End: v.LocalLogEnd,
 			Committed: max(v.HighWatermark, v.hidden), LocalStart: v.LocalLogStart, Unconfirmed: v.unconfirmed,
 		}
 	}

@@ -66,6 +66,8 @@ type state struct {
 	continued continuationState
 	givenUp   []local.Range // the accepted losses in the local log when it opened
 
+	startsAfterLoss bool // an accepted loss ended at the log start when the log opened
+
 	// damagedUpload is the last interrupted upload that an opening leader needs, and has found damaged. Only committed
 	// records are uploaded, so their offsets must not be assigned again.
 	damagedUpload tiers.RemoteSegment

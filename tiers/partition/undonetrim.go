@@ -7,6 +7,7 @@ package partition
 //   - It takes the epochs that it lacks (R22).
 //   - It drops the records that the leader's epochs show as discarded (R23), as a leader does in settleEpochs.
 //   - It lowers its log start to the leader's (T13). A higher start of the leader arrives with any fetch.
+//   - It copies the log again if it would otherwise join the ISR without the oldest records.
 
 import (
 	"context"
@@ -24,16 +25,38 @@ import (
 
 // needsAlignment is the initial value of state.unaligned. A blank log takes its leader's start in any case.
 func (s *state) needsAlignment() bool {
-	return s.local.GuessedBelow() > 0 || s.local.ForgottenBelow() > 0 || !s.blank && s.keepsTrim(s.id.LogStart)
+	return s.local.GuessedBelow() > 0 || s.local.ForgottenBelow() > 0 ||
+		!s.blank && (s.keepsTrim(s.id.LogStart) || s.lacksOldest(0))
 }
 
-// keepsTrim is local.Log.KeepsTrim after a possible rollback. Otherwise only an accepted loss leaves such a start.
+// lacksOldest reports whether, after a possible rollback, some offsets from one on are neither on this disk nor in the
+// bucket, and no upload will fill them.
+func (s *state) lacksOldest(from tiers.Offset) bool {
+	from = max(from, s.local.LogStart())
+	return s.comparer.known().Possible > 0 && !s.tiered() && !s.isUploaded(from, s.local.LocalLogStart())
+}
+
+// isUploaded reports whether the bucket has all offsets of a range, which may be empty.
+func (s *state) isUploaded(from, end tiers.Offset) bool {
+	return from >= end || s.index().Coverage(s.authority().Between(from, end)) >= end
+}
+
+// keepsTrim is local.Log.KeepsTrim after a possible rollback, unless an accepted loss has raised the start.
 func (s *state) keepsTrim(start tiers.Offset) bool {
-	return s.comparer.known().Possible > 0 && s.local.KeepsTrim(start)
+	return s.comparer.known().Possible > 0 && s.local.KeepsTrim(start) && !s.startsAfterLoss
 }
 
 // Unaligned reports whether a follower has yet to compare its log start and its earliest epochs with its leader's.
 func (o *Owner) Unaligned() bool { return o.View().unaligned }
+
+// keptEpochs returns the lineage of a classic log that has kept a trim, with the epochs that it remembers below its
+// start. They can show another replica's records as discarded.
+func (s *state) keptEpochs() tiers.Lineage {
+	if s.sealed() || s.local.LogStart() <= s.id.LogStart {
+		return nil
+	}
+	return s.local.RememberedLineage().TruncateStart(s.id.LogStart)
+}
 
 // keptStart returns the log start of an opening classic leader if the control database has a lower one, or else
 // NoOffset. A follower that still has earlier records would serve them after its next start and election.
@@ -78,13 +101,24 @@ func (o *Owner) alignWithLeader(ctx context.Context, sent Position, b Beyond) er
 		if closed := s.checkOpen(); closed != nil || sent.tokens != s.tokens() {
 			return closed
 		}
+		began := s.local.LocalLogStart()
 		// An interrupted rewrite would count as a disk failure.
 		if err := s.onLeaderEpochs(context.WithoutCancel(ctx), leader, b.LogStart); err != nil {
 			return s.diskFailed("take the leader's epochs", err)
 		}
 		s.unaligned = false
+		// A log that has dropped discarded records has the producer state and the aborted transactions of their history.
+		if (began < s.local.LocalLogStart() || s.lacksOldest(b.LocalLogStart)) && s.canCopyAgain(b) {
+			s.doubt = refuted
+		}
 		return nil
 	})
+}
+
+// canCopyAgain reports whether a new copy can begin, and would get every record that this log has.
+func (s *state) canCopyAgain(b Beyond) bool {
+	from := max(b.LogStart, min(s.local.LocalLogStart(), b.LocalLogStart-1))
+	return s.isUploaded(from, b.LocalLogStart)
 }
 
 func (s *state) onLeaderEpochs(ctx context.Context, leader tiers.Lineage, logStart tiers.Offset) error {
@@ -108,7 +142,7 @@ func (s *state) onLeaderEpochs(ctx context.Context, leader tiers.Lineage, logSta
 }
 
 // lowerStart moves the log start down to the leader's, if the leader's epochs continue into this log. The offsets in
-// between count as evicted, and the check after a recovery copies those that the bucket does not get.
+// between count as evicted.
 func (s *state) lowerStart(leader tiers.Lineage, start tiers.Offset) error {
 	lineage := plan.ExtendEpochs(s.local.Lineage(), leader)
 	if !s.keepsTrim(start) || lineage.EpochFor(start) == tiers.NoEpoch {
@@ -131,16 +165,29 @@ func (s *state) forgottenUploads() (uploads []plan.EpochWitness) {
 	return uploads
 }
 
-// dropDiscarded sets the local log aside up to its last record whose epoch differs from a corrected lineage. Those
-// offsets then count as evicted, so a repair copies the true records. It must precede storeEpochs, or the discarded
-// ones would pass for them.
-func (s *state) dropDiscarded(ctx context.Context, corrected tiers.Lineage) error {
+// discardedFront returns the local log up to its last record whose epoch differs from a corrected lineage. To is 0 if
+// there is none.
+func (s *state) discardedFront(corrected tiers.Lineage) local.Range {
 	front := local.Range{From: s.local.LocalLogStart()}
 	for _, own := range upload.SplitGap(s.local.Lineage(), front.From, min(s.local.ForgottenBelow(), s.local.LogEnd())) {
 		if remoteindex.Agree(s.local.Lineage(), corrected, own.From, own.End) < own.End {
 			front.To = own.End
 		}
 	}
+	return front
+}
+
+// mayHaveTransactions reports whether the local log has a transactional batch, or cannot be read.
+func (s *state) mayHaveTransactions() bool {
+	files := view.NewFiles(s.local.Snapshot())
+	defer files.Drop()
+	return repair.MayHaveTransactions(files, s.local.LogEnd())
+}
+
+// dropDiscarded sets the discardedFront aside. Its offsets then count as evicted, so a repair copies the true records.
+// It must precede storeEpochs, or the discarded ones would pass for them.
+func (s *state) dropDiscarded(ctx context.Context, corrected tiers.Lineage) error {
+	front := s.discardedFront(corrected)
 	if front.To == 0 {
 		return nil
 	}

@@ -88,7 +88,11 @@ func (s *state) settleEpochs(o opening, uncompared bool) error {
 		return err
 	}
 	replicas, silent, unreached := s.askForEpochs(o)
-	lineage, doubters := plan.ProveEpochs(known, doubtful, slices.Concat(replicas, s.forgottenUploads()), silent)
+	lineage, holders := plan.ProveEpochs(known, doubtful, slices.Concat(replicas, s.forgottenUploads()), silent)
+	// This log has no outcome for a transaction of the true records, so consumers would get those of an aborted one.
+	if end := s.discardedFront(lineage).To; lineage[0].Start < end && s.mayHaveTransactions() {
+		lineage, holders = lineage.TruncateStart(end), slices.Concat(holders, o.deps.otherNodes(s.id))
+	}
 	var contested []plan.ContestedEpoch
 	if s.local.GuessedBelow() > 0 || known[0].Start < lineage[0].Start {
 		// The bucket is read again, because another leader may have uploaded since the log was opened.
@@ -97,7 +101,7 @@ func (s *state) settleEpochs(o opening, uncompared bool) error {
 			return err
 		}
 		evidence.LogStart, evidence.Trimmed = max(evidence.LogStart, s.local.LogStart()), s.local.ForgottenBelow()
-		evidence.Replicas, evidence.Silent = replicas, doubters
+		evidence.Replicas, evidence.Silent = replicas, holders
 		lineage, contested = evidence.Guess()
 	}
 	if len(contested) > 0 && unreached != nil {
@@ -143,8 +147,8 @@ func (s *state) askForEpochs(o opening) (replicas []plan.EpochWitness, silent []
 // epochs.
 func (s *state) checkContested(o opening, contested []plan.ContestedEpoch, answered bool) error {
 	reopen := fmt.Sprintf("strandline topic reopen %s/%d", s.id.Name.Topic, s.id.Name.Partition)
-	held := "may have them, but its replica is offline, runs an earlier release or needs format level 4: upgrade or " +
-		"start that node, with an empty disk if that is lost, and run `" + reopen + "`, or"
+	held := "may have them, but its replica is offline or runs an earlier release: upgrade or start that node, " +
+		"with an empty disk if that is lost, and run `" + reopen + "`, or"
 	if answered {
 		held = "has records there that an election may have discarded:"
 	}

@@ -13,11 +13,11 @@ import (
 )
 
 // ProveEpochs returns the part of a leader's lineage that the other copies prove, or at least cannot refute. own is
-// doubtful below an offset. The result leaves out the epochs for which doubters may have others: those are the silent
+// doubtful below an offset. The result leaves out the epochs for which holders may have others: those are the silent
 // replicas, or else one whose log differs.
 func ProveEpochs(
 	own tiers.Lineage, below tiers.Offset, others []EpochWitness, silent []tiers.NodeID,
-) (known tiers.Lineage, doubters []tiers.NodeID) {
+) (known tiers.Lineage, holders []tiers.NodeID) {
 	var all, confirmed []tiers.Lineage
 	for _, w := range others {
 		all = append(all, w.Lineage)
@@ -26,14 +26,14 @@ func ProveEpochs(
 		}
 	}
 	known, disputed := CorrectEpochs(ExtendEpochs(own, all...), below, others...)
-	doubters, from := silent, disputed.End
+	holders, from := silent, disputed.End
 	if doubtful := known.TruncateEnd(below + 1); len(silent) > 0 && len(doubtful) > 0 {
 		from = doubtful[len(doubtful)-1].Start // discarded records end where an epoch begins
 	}
 	if len(silent) == 0 && disputed.End > 0 {
-		doubters = []tiers.NodeID{disputed.Node}
+		holders = []tiers.NodeID{disputed.Node}
 	}
-	return ExtendEpochs(known.TruncateStart(from), confirmed...), doubters
+	return ExtendEpochs(known.TruncateStart(from), confirmed...), holders
 }
 
 // DisputedEpochs is the last difference that nothing decides. It is zero if there is none.

@@ -5,7 +5,7 @@ package plan
 // first epoch that this one knows proves the earlier ones. Without such a copy, committed records are the best
 // evidence, as in a rebuild: only an unclean election discards them, and only a later epoch shows that. Records
 // above a replica's high watermark can have been acknowledged too, or discarded by any election. They count unless a
-// trim has removed their offsets, after which no record there must be kept, or an election has visibly cut that log.
+// trim has removed their offsets, since no record there need be kept, or an election has visibly cut that log.
 
 import (
 	"cmp"

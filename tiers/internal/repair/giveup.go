@@ -95,3 +95,24 @@ func CopyFrom(
 	}
 	return r.rewrite(ctx, v, id, found, func(c *local.Cleaned, _ *local.SegmentFiles) error { return swap(c) })
 }
+
+// MayHaveTransactions reports whether the local log has a transactional batch below end, or cannot be read up to there.
+func MayHaveTransactions(files *view.Files, end tiers.Offset) bool {
+	for at := files.Start(); at < end; {
+		records, err := files.Read(at, end, pageBytes, true, nil)
+		if err != nil || len(records) == 0 {
+			return err != nil
+		}
+		from := at
+		for h := range (Page{Records: records}).batches {
+			if h.Transactional() || h.Control() {
+				return true
+			}
+			at = h.Next()
+		}
+		if at == from {
+			return true
+		}
+	}
+	return false
+}
