@@ -63,6 +63,9 @@ func (in integrity) copiedEpochs() (_ tiers.Lineage, end tiers.Offset) {
 func (p *opening) copiedLineage(first tiers.Offset) (tiers.Lineage, error) {
 	in, err := p.readIntegrity()
 	copied, end := in.copiedEpochs()
+	if p.saved.start == first && end == first { // an election ranks an empty log by the epoch of its last record
+		return copied, err
+	}
 	copied = copied.TruncateEnd(first).TruncateStart(p.saved.start)
 	if err != nil || end < first || len(copied) == 0 || p.saved.start == tiers.NoOffset || p.saved.start >= first ||
 		p.o.Hides != nil && p.o.Hides(copied, first) {

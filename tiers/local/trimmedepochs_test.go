@@ -126,3 +126,21 @@ func TestLoweredLogStartSurvivesACrash(t *testing.T) {
 		t.Errorf("got the offsets and epochs %s", got)
 	}
 }
+
+func TestEmptyLogWithoutItsCheckpointKeepsItsLastEpoch(t *testing.T) {
+	disk, n, l := trimmedLog(t)
+	must(t, l.RaiseLogStart(6))
+	must(t, l.DropBefore(6))
+	n.close()
+	must(t, disk.Remove(path.Join(l.dir, epochFile)))
+	var err error
+	n.disk, err = OpenDisk(disk, root, n.out)
+	must(t, err)
+	o := n.options()
+	o.EarlierThan = func(tiers.Offset, tiers.LeaderEpoch) (tiers.Lineage, bool, error) { return nil, false, nil }
+	l, _, err = Open(o)
+	must(t, err)
+	if got := l.Lineage().String(); got != "{3:6}" {
+		t.Errorf("got the leader epochs %s", got)
+	}
+}
