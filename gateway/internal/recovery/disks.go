@@ -83,8 +83,8 @@ const (
 		"or start them and follow `strandline status`; if you have restored both the database and the bucket, run it " +
 		"on a node before you start any"
 	laterTrimsNote = "records that were trimmed or have expired since the recovered metadata return, unless " +
-		"neither the bucket nor the leader's disk has any of them, and the status reports those that are gone as " +
-		"unreadable; repeat any `strandline topic trim` before you start the consumers"
+		"neither the bucket nor the leader's disk has any of them; if only some return, the status reports the " +
+		"others as unreadable; repeat any `strandline topic trim` before you start the consumers"
 	laterLogsNote = "a node sets aside the log of any topic or partition that is newer than the recovered database; " +
 		"`strandline status` then shows how to import its records"
 	laterPurgesNote = "if a replica's disk shows a later purge, its node repeats it, which deletes the bucket's " +
