@@ -13,7 +13,6 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/fsys"
-	"github.com/strandline-io/strandline/tiers/fsys/mem"
 )
 
 // batchesIn returns the batches of a segment file from an offset on.
@@ -106,6 +105,7 @@ func TestHiddenDivergenceYieldsToAnotherReplica(t *testing.T) {
 	}
 }
 
+// a has neither a record nor an epoch of the trimmed offsets, so only its upload shows the election.
 func TestHiddenDivergenceYieldsToTheBucket(t *testing.T) {
 	directed(t, func(w *world, a, _, c *machine) {
 		p := w.createOld(settings{}, c, a)
@@ -114,16 +114,20 @@ func TestHiddenDivergenceYieldsToTheBucket(t *testing.T) {
 			a.upload(p)
 			older = w.stores().clone()
 		})
-		w.await("the deletion", func() bool { return !a.stores("replacement") })
+		w.elect(p, c)
+		w.elect(p, a)
+		a.upload(p)
+		w.produce(p, "later")
+		checked(w.awaitLeader(p).DeleteRecords(w.ctx, 3))(w)
+		w.await("the deletion", func() bool { return !a.stores("kept") })
 		w.elect(p, c)
 		w.stopNodes(a)
 		w.produce(p, "last")
 		w.restoreSharedStores(older)
-		forgetTrims(c)
-		a.restoreDisk(mem.New())
+		forgetTrims(a, c)
 		w.recoverAndStartAll(c)
 		w.wantNoRevival(p)
-		w.wantFromEachLeader(p, []*machine{c, a}, atOffsets(0, "old", "replacement", "kept", "last"))
+		w.wantFromEachLeader(p, []*machine{c, a}, atOffsets(0, "old", "replacement", "kept", "later", "last"))
 	})
 }
 

@@ -132,6 +132,8 @@ func TestFollowerKeepsTheStartAfterAnAcceptedLoss(t *testing.T) {
 		w.stopNodes(b)
 		w.startNodes(b)
 		w.elect(p, b)
+		w.equal(w.awaitLeader(p).View().LogStart, 0)
+		w.sleep(time.Minute)
 		w.elect(p, a)
 		w.equal(w.awaitLeader(p).Damage(), "[]")
 		w.equal(len(a.glob("*-0.before-*")), 1)

@@ -89,6 +89,8 @@ func TestFollowerTakesTheEpochsOfAnUndoneTrimFromItsLeader(t *testing.T) {
 		w.recoverAndStartAll(a)
 		w.equal(w.awaitLeader(p).Identity().Node, a.nodeID())
 		w.awaitInSync(p, a, b)
+		followed := checked(b.broker().ReplicaByID(p.id().Topic, 0))(w).View().Lineage
+		w.equal(followed.TruncateEnd(4), w.awaitLeader(p).View().Lineage.TruncateEnd(4))
 		a.upload(p)
 		w.wantFromEachLeader(p, []*machine{b, a}, atOffsets(0, "old", "first epoch", "second epoch", "kept"))
 	})
@@ -278,6 +280,8 @@ func TestUndoneTrimKeepsTheEpochsOfLaterRecords(t *testing.T) {
 		w.sleep(time.Minute)
 		w.verifyDeeply(p)
 		w.must(containing(checked(a.conditions())(w), "offsets [2,3) of t-0 are unreadable"))
+		epochs := w.awaitLeader(p).View().Lineage
+		w.require(epochs.EpochFor(1) < epochs.EpochFor(2), "the second epoch was guessed: %s", epochs)
 		w.acceptDamage(p)
 		w.wantRecords(p, atOffsets(0, "old", "first epoch"), atOffsets(3, "last"))
 	})
