@@ -60,3 +60,36 @@ func TestDataDirectoryIsGone(t *testing.T) {
 	}
 	n.close()
 }
+
+// TestAbsentDirectoryDeletesNoSegment: a segment that the log forgot would never be deleted.
+func TestAbsentDirectoryDeletesNoSegment(t *testing.T) {
+	disk := mem.New()
+	n, _ := watched(t, fsys.NewFaulty(disk))
+	defer n.close()
+	l := n.open()
+	add(t, l, 1, 2)
+	must(t, l.Roll())
+	end := l.LogEnd()
+
+	must(t, disk.Rename(root, "/away"))
+	if err := l.DropBefore(end); err == nil || l.LocalLogStart() != 0 {
+		t.Errorf("the log starts at offset %d: %v", l.LocalLogStart(), err)
+	}
+	must(t, disk.Rename("/away", root))
+	must(t, l.CheckSegmentFiles())
+
+	reader := l.Snapshot()
+	must(t, l.DropBefore(end))
+	must(t, disk.Rename(root, "/away"))
+	reader.Release()
+	n.disk.retryDeletions()
+	must(t, disk.Rename("/away", root))
+	n.disk.CheckRoom()
+	list, err := disk.ReadDir(l.dir)
+	must(t, err)
+	for _, e := range list {
+		if strings.HasPrefix(e.Name(), fileName(0, logSuffix)) {
+			t.Errorf("%s remains", e.Name())
+		}
+	}
+}

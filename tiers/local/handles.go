@@ -24,6 +24,8 @@ type handles struct {
 	releasing atomic.Int64 // the sum of file.dropped
 	freeing   atomic.Int64 // the part of releasing whose files are being closed; see remove
 	closers   turn         // has a token for each of those files
+
+	undeleted []*file // see unlink
 }
 
 // file is a file that is opened when it is needed. Its name may change while it
@@ -245,11 +247,11 @@ func (f *file) remove(name string, size int64) error {
 	c := f.cache
 	if size < slowToFree || runtime.GOOS == "windows" || !c.closers.TryLock() {
 		defer c.releasing.Add(-size)
-		return removeIfThere(f.fs, name)
+		return f.unlink(name)
 	}
 	c.freeing.Add(size)
 	last, failed := f.fs.OpenFile(name, fsys.ReadOnly, 0)
-	err := removeIfThere(f.fs, name)
+	err := f.unlink(name)
 	go func() {
 		if failed == nil {
 			closeAll([]fsys.File{last})

@@ -116,7 +116,7 @@ func (s *segment) release() {
 	}
 	for _, f := range []*file{s.log, s.index, s.time} {
 		if err := f.unref(); err != nil {
-			s.out.Warn("failed to delete an obsolete file; the next startup retries", "err", err)
+			s.out.Warn("failed to delete an obsolete file; the next startup retries, at the latest", "err", err)
 		}
 	}
 }

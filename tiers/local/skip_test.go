@@ -76,7 +76,7 @@ func TestDropReportedAsFailed(t *testing.T) {
 		s := l.Snapshot()
 		faulty.Add(f)
 		if name == "unknown outcome" {
-			faulty.Add(fsys.Fault{Kinds: fsys.OpStat, Err: syscall.EIO})
+			faulty.Add(fsys.Fault{Kinds: fsys.OpReadDir, Err: syscall.EIO})
 		}
 		err := l.DropBefore(2)
 		if (err == nil) != (name == "it happened") {

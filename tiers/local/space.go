@@ -170,6 +170,7 @@ func (d *Disk) CheckRoom() {
 	r.spaceCheck.Lock()
 	defer r.spaceCheck.Unlock()
 	d.checkDirectory()
+	d.retryDeletions()
 	d.reclaimSpace()
 	now := d.measure()
 	switch {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io/fs"
 	"path"
 	"slices"
 
@@ -258,11 +259,11 @@ func (l *Log) drop(s *segment) error {
 	return errors.Join(err, l.removeFile(s.path(txnSuffix)), l.removeFile(s.path(snapshotSuffix)))
 }
 
-// isGone reports whether the file definitely does not exist, meaning that an operation reported
-// as failed took effect.
+// isGone reports whether a file of the log definitely does not exist, meaning that an operation reported as failed
+// took effect. Only a listing proves that, because every file is missing while the data directory is absent.
 func (l *Log) isGone(name string) bool {
-	_, err := l.o.FS.Stat(name)
-	return isNotExist(err)
+	list, err := l.o.FS.ReadDir(l.dir)
+	return err == nil && !slices.ContainsFunc(list, func(e fs.DirEntry) bool { return e.Name() == path.Base(name) })
 }
 
 // DropBefore deletes the closed segments that end at or below o. It advances LocalLogStart but not

@@ -305,6 +305,8 @@ func (o *Owner) DropErasedSegments(ctx context.Context, logStart, end tiers.Offs
 			pending = cleaner.Waiting(s.id.Name, "the local segments below offset %d are being evicted", stale)
 		case v.LocalLogEnd < end: // a fetch in flight could still bring an old segment's records
 			pending = cleaner.Waiting(s.id.Name, "the replica is catching up to offset %d", end)
+		default:
+			pending = s.local.CheckSegmentFiles()
 		}
 		return stale, s.evictBelow(stale)
 	})

@@ -59,8 +59,11 @@ func (j *job) dropAllFiles(ctx context.Context, t control.Topic, online []tiers.
 	checked := func(x target, d onDisk, err error) bool {
 		uploads[x.Partition.Index] = max(uploads[x.Partition.Index], d.Upload)
 		if st := &j.part.Status; len(d.Saved) > 0 && len(st.Remaining) < maxReasons {
-			st.Remaining = append(st.Remaining, fmt.Sprintf("%s that recovery saved on node %d, such as %s",
-				human.Count(len(d.Saved), "file"), x.Node, d.Saved[0]))
+			saved := fmt.Sprintf("%s that recovery saved on node %d, such as %s",
+				human.Count(len(d.Saved), "file"), x.Node, d.Saved[0])
+			if !slices.Contains(st.Remaining, saved) {
+				st.Remaining = append(st.Remaining, saved)
+			}
 		}
 		if err != nil {
 			worst = max(worst, j.log.result(fmt.Errorf("node %d: %w", x.Node, err)))
@@ -74,7 +77,7 @@ func (j *job) dropAllFiles(ctx context.Context, t control.Topic, online []tiers.
 		}
 		leaders[i].CheckedIn = &epoch
 	}
-	var others []target
+	var cleaned, others []target
 	disks, errs := j.calls.leader.Scatter(ctx, leaders, target.leader)
 	for i, x := range leaders {
 		if !checked(x, disks[i], errs[i]) {
@@ -89,22 +92,50 @@ func (j *job) dropAllFiles(ctx context.Context, t control.Topic, online []tiers.
 			j.searchBucketAgain(x.Partition.Index, *now)
 		}
 		x.LogStart, x.End = disks[i].LogStart, disks[i].End
+		cleaned = append(cleaned, x)
 		for _, x.Node = range online {
 			if x.Replica = slices.Contains(t.Partitions[i].Replicas, x.Node); x.Node != leaders[i].Node {
 				others = append(others, x)
 			}
 		}
 	}
-	replicas, errs := j.calls.follower.Scatter(ctx, others, target.leader)
-	for i, x := range others {
-		if checked(x, replicas[i], errs[i]) && replicas[i].follows(disks[x.Partition.Index]) {
-			worst = max(worst, j.log.result(waiting("%s/%d has a new leader", t.Name, x.Partition.Index)))
+	for unconfirmed := slices.Concat(cleaned, others); len(unconfirmed) > 0; others = unconfirmed {
+		replicas, errs := j.calls.follower.Scatter(ctx, others, target.leader)
+		for i, x := range others {
+			if checked(x, replicas[i], errs[i]) && replicas[i].follows(disks[x.Partition.Index]) {
+				worst = max(worst, j.log.result(waiting("%s/%d has a new leader", t.Name, x.Partition.Index)))
+			}
 		}
+		if worst != removed {
+			break
+		}
+		var err error
+		unconfirmed, err = j.trimmedSince(ctx, unconfirmed)
+		worst = j.log.result(err)
 	}
 	for i := range leaders {
 		leaders[i].End = uploads[i]
 	}
 	return max(worst, j.upload(ctx, slices.DeleteFunc(leaders, func(x target) bool { return x.End == 0 })))
+}
+
+// trimmedSince returns the replicas whose log start has risen, with the new one. They must be checked again, because a
+// trim or an expiry during a check can delete the rewrite that would have shown a local segment as outdated.
+func (j *job) trimmedSince(ctx context.Context, targets []target) (trimmed []target, _ error) {
+	if err := j.o.Broker.Refresh(ctx); err != nil {
+		return nil, err
+	}
+	for _, x := range targets {
+		t, ok := j.o.Broker.Catalog().TopicByID(x.Partition.Topic)
+		if !ok || !x.Replica || x.LogStart >= x.End {
+			continue
+		}
+		if row := t.Partitions[x.Partition.Index]; row.LogStart > x.LogStart {
+			x.LogStart = row.LogStart
+			trimmed = append(trimmed, x)
+		}
+	}
+	return trimmed, nil
 }
 
 // searchBucketAgain notes that a partition's log is rewritten or checked in a leader epoch. The segments that were

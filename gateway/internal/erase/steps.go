@@ -6,13 +6,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"io/fs"
 	"maps"
-	"strings"
 	"sync/atomic"
 
-	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
 	"github.com/strandline-io/strandline/tiers"
@@ -243,49 +239,6 @@ func (s *Service) dropLeaderFiles(ctx context.Context, o *partition.Owner, t tar
 
 func servesErased(ctx context.Context, o *partition.Owner, _ target, e partition.Erased) (bool, error) {
 	return o.ServesErased(ctx, e)
-}
-
-// dropFiles fails while the partition's directory on this node may hold an erased record.
-func (s *Service) dropFiles(ctx context.Context, t target) (out onDisk, err error) {
-	current := ""
-	if t.Replica {
-		o, err := s.o.Broker.OwnerByID(t.Partition.Topic, t.Partition.Index)
-		if err != nil {
-			return out, err
-		}
-		if out.Upload, err = o.DropErasedSegments(ctx, t.LogStart, t.End); err != nil {
-			return out, err
-		}
-		current = fmt.Sprintf("h%d", o.Identity().Gen)
-		out.LeaderEpoch = new(o.Identity().Epoch)
-	}
-	dir := broker.PartitionDir(s.o.DataDir, t.Partition)
-	histories, err := s.o.FS.ReadDir(dir)
-	for _, h := range histories {
-		if !h.IsDir() {
-			continue
-		}
-		files, unread := s.o.FS.ReadDir(dir + "/" + h.Name())
-		err = errors.Join(err, unread, s.o.FS.SyncDir(dir+"/"+h.Name())) // a power failure must not bring a file back
-		for _, f := range files {
-			switch name := dir + "/" + h.Name() + "/" + f.Name(); {
-			case tiers.IsSaved(name):
-				out.Saved = append(out.Saved, name)
-			case strings.Contains(f.Name(), ".log") && (h.Name() != current || strings.HasSuffix(name, ".deleted")):
-				return out, waiting("%s is being deleted", name)
-			}
-		}
-	}
-	if errors.Is(err, fs.ErrNotExist) {
-		err = nil
-	}
-	for _, l := range s.o.Broker.AsideLogs() { // an unknown topic may have had this one's name
-		_, known := s.o.Broker.Catalog().TopicByID(l.Partition.Topic)
-		if t.Partition.Index == 0 && (!known || l.Partition.Topic == t.Partition.Topic) {
-			out.Saved = append(out.Saved, l.Dir)
-		}
-	}
-	return out, err
 }
 
 func (s *Service) awaitBuffered(ctx context.Context, _ nodeCall) (_ struct{}, err error) {
