@@ -13,14 +13,16 @@ import (
 type Freed = garbage.Freed
 
 // trimToFreeSpace performs a trim with Trim.FreeSpace.
-func (b *Broker) trimToFreeSpace(ctx context.Context, o *partition.Owner, out Trimmed) (Trimmed, error) {
+func (b *Broker) trimToFreeSpace(
+	ctx context.Context, o *partition.Owner, upTo tiers.Offset, out Trimmed,
+) (Trimmed, error) {
 	id := o.Identity()
 	t, err := b.gc.PrepareFree(ctx, id.ID.Topic)
 	if err == nil && t != nil {
 		err = b.configs.CheckHold("trim", t.Configs, t.Name)
 	}
 	if err == nil {
-		out.Offset, err = o.DeleteRecordsUnrecorded(ctx, out.Offset)
+		out.Offset, err = o.DeleteRecordsUnrecorded(ctx, upTo)
 		err = withOutcome(err)
 	}
 	if err == nil {

@@ -113,11 +113,15 @@ func (b *Broker) Trim(ctx context.Context, topic string, index int32, t Trim) (T
 			"nothing was deleted: the records below offset %d have timestamps up to %s, which is not before the requested cutoff %s: trim to a lower offset, or allow deleting newer records",
 			out.Offset, stamp(out.Newest), stamp(*t.Before))
 	}
+	upTo := out.Offset
+	if t.To != nil && *t.To >= 0 { // after an undone trim, another replica can have records below the leader's start
+		upTo = *t.To
+	}
 	if t.FreeSpace {
-		return b.trimToFreeSpace(ctx, o, out)
+		return b.trimToFreeSpace(ctx, o, upTo, out)
 	}
 	trim := func(ctx context.Context) error {
-		start, err := o.DeleteRecords(ctx, out.Offset)
+		start, err := o.DeleteRecords(ctx, upTo)
 		out.Offset = max(out.Offset, start)
 		return withOutcome(err)
 	}

@@ -69,6 +69,15 @@ func (w *world) stoppedMachines() []*machine {
 	return slices.DeleteFunc(slices.Clone(w.machines), func(m *machine) bool { return m.running() != nil })
 }
 
+// resumeAfterRollback starts all nodes. Unless they are left to notice the rollback, a recovery on m comes first.
+func (w *world) resumeAfterRollback(noticed bool, m *machine) {
+	if noticed {
+		w.startNodes(w.machines...)
+	} else {
+		w.recoverAndStartAll(m)
+	}
+}
+
 // wantNoRevival requires a leader to serve no discarded record, even while it awaits the true one.
 func (w *world) wantNoRevival(p *partition) {
 	w.require(w.awaitLeader(p).View().Lineage.EpochFor(1) == w.awaitLeader(p).View().Lineage.EpochFor(2),
@@ -150,6 +159,29 @@ func TestHiddenDivergenceWithoutTheTrueRecordIsALoss(t *testing.T) {
 		w.acceptDamage(p)
 		w.wantFromEachLeader(p, []*machine{a, c, a}, atOffsets(0, "old"), atOffsets(2, "kept", "last"))
 	})
+}
+
+// The same with c as the follower, which cannot copy a's log until that loss is accepted.
+func TestDivergedFollowerAwaitsAnAcceptedLoss(t *testing.T) {
+	for _, noticed := range []bool{false, true} {
+		t.Run(fmt.Sprint("noticed ", noticed), func(t *testing.T) {
+			directed(t, func(w *world, a, _, c *machine) {
+				p := w.createOld(settings{}, c, a)
+				older := w.stores().clone()
+				w.hideDivergence(p, a, c, func() { a.upload(p) })
+				w.await("the deletion", func() bool { return !a.stores("replacement") })
+				w.stopNodes(c)
+				w.produce(p, "last")
+				w.restoreSharedStores(older)
+				forgetTrims(c)
+				w.resumeAfterRollback(noticed, a)
+				w.sleep(time.Minute)
+				w.equal(c.inSync(p.row()), false)
+				w.acceptDamage(p)
+				w.wantFromEachLeader(p, []*machine{a, c, a}, atOffsets(0, "old"), atOffsets(2, "kept", "last"))
+			})
+		})
+	}
 }
 
 // c is elected without the only replica that shows its divergence.
@@ -270,45 +302,4 @@ func TestHiddenDivergenceYieldsToAReplicaThatHasKeptItsTrim(t *testing.T) {
 		w.recoverAndStartAll(a)
 		w.wantNoRevival(p)
 	})
-}
-
-// The true record at offset 1 is aborted at offset 2, where c's log has a marker without a transaction.
-func TestHiddenDivergenceExposesNoAbortedRecord(t *testing.T) {
-	for _, leads := range []bool{false, true} {
-		t.Run(fmt.Sprint("leads ", leads), func(t *testing.T) {
-			directed(t, func(w *world, a, _, c *machine) {
-				p, _ := w.createEmpty("false", c, a)
-				w.produce(p, "old")
-				pr, older := w.patientProducer(), w.stores().clone()
-				w.crashNodes(a)
-				checked(w.produceOn(c, p, acksLeader, "discarded"))(w)
-				w.sleep(lease)
-				w.failOver(p, a, c)
-				pr.begin(false, p)
-				w.eventually("the abort", func() error { return pr.end(false) })
-				w.awaitEqual("the marker", func() any { return w.awaitLeader(p).View().LastStable }, 3)
-				w.produce(p, "kept")
-				w.trimOverDivergence(p, a, c)
-				shorter := c
-				if leads {
-					w.elect(p, c)
-					shorter = a
-				}
-				w.stopNodes(shorter)
-				w.produce(p, "last")
-				w.restoreSharedStores(older)
-				forgetTrims(a, c)
-				w.recoverAndStartAll(a)
-				w.passStatus(func(string) bool { return leads })
-				for _, leader := range []*machine{c, a} {
-					w.elect(p, leader)
-					w.verifyDeeply(p)
-					committed := w.committedKeys("t")
-					_, aborted := committed[1]
-					_, kept := committed[3]
-					w.require(kept && !aborted, "%s serves the offsets of %v", leader.name, committed)
-				}
-			})
-		})
-	}
 }

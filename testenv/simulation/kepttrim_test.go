@@ -86,27 +86,36 @@ func TestRecoveryCopiesTheOldestRecordsToFollowers(t *testing.T) {
 	})
 }
 
-// The leader has kept the trim, so repeating that removes nothing there. b still has the record.
+// The leader has kept the trim, so repeating that removes nothing there. b still has the records.
 func TestRepeatedTrimHoldsOnEveryReplica(t *testing.T) {
-	directed(t, func(w *world, a, b, _ *machine) {
-		p, older := w.createEmpty("true", a, b)
-		w.produce(p, "removed")
-		a.upload(p)
-		w.produce(p, "kept")
-		checked(w.awaitLeader(p).DeleteRecords(w.ctx, 1))(w)
-		w.await("the deletion", func() bool { return !a.stores("removed") })
-		w.restoreSharedStores(older)
-		w.recoverAndStartAll(a)
-		w.awaitInSync(p, a, b)
-		w.equal(w.awaitLeader(p).View().LogStart, 1)
+	for name, trim := range map[string]admin.Trim{
+		"the same":      {To: new(admin.Position(2))},
+		"a lower one":   {To: new(admin.Position(1))},
+		"to free space": {To: new(admin.Position(2)), FreeSpace: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			directed(t, func(w *world, a, b, _ *machine) {
+				p, older := w.createEmpty("true", a, b)
+				w.produce(p, "removed", "removed too")
+				a.upload(p)
+				w.produce(p, "kept")
+				checked(w.awaitLeader(p).DeleteRecords(w.ctx, 2))(w)
+				w.await("the deletion", func() bool { return !a.stores("removed") })
+				w.restoreSharedStores(older)
+				w.recoverAndStartAll(a)
+				w.awaitInSync(p, a, b)
+				w.equal(w.awaitLeader(p).View().LogStart, 2)
 
-		checked(a.admin().Trim(w.ctx, "t", 0, admin.Trim{To: new(admin.Position(1)), Confirm: true}))(w)
-		w.stopNodes(a)
-		w.awaitInSync(p, b)
-		w.stopNodes(b)
-		w.startNodes(b)
-		w.equal(w.awaitLeader(p).View().LogStart, 1)
-	})
+				trim.Confirm = true
+				checked(a.admin().Trim(w.ctx, "t", 0, trim))(w)
+				w.stopNodes(a)
+				w.awaitInSync(p, b)
+				w.stopNodes(b)
+				w.startNodes(b)
+				w.equal(w.awaitLeader(p).View().LogStart, *trim.To)
+			})
+		})
+	}
 }
 
 // The accepted loss raises only a's log start, and b's falls again at each of its starts.

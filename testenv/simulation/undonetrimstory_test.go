@@ -5,11 +5,13 @@ package simulation
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
 const defaultUndoneTrims = 6
@@ -34,7 +36,6 @@ type trimStory struct {
 
 	discardedAt []int    // the offsets of the discarded records
 	diverged    *machine // has kept one below its log start, as under 0.6.0; may be nil
-	hiddenAt    int      // the offset of that record
 }
 
 func (s *trimStory) play() {
@@ -52,11 +53,11 @@ func (s *trimStory) play() {
 	}
 	s.change(s.draw.below(3))
 	s.restoreSharedStores(older)
-	lostAllEpochs := s.loseCheckpoints()
+	s.loseCheckpoints()
 	survivors, history := s.survivors(), atOffsets(0, s.values...)
 	for _, at := range s.discardedAt {
 		// A record may return only if its replacement is gone, and so are the epochs that showed the election.
-		if !s.isOnADisk(s.values[at]) && (s.diverged != nil && at == s.hiddenAt || lostAllEpochs) {
+		if !s.isOnADisk(s.values[at]) && !s.showsElection(at) {
 			history = append(history, atOffsets(int64(at), "discarded")...)
 		}
 	}
@@ -74,21 +75,30 @@ func (s *trimStory) play() {
 	s.wantFromEachLeader(s.log, slices.Concat(s.replicas, s.replicas), served)
 }
 
-// loseCheckpoints removes some files with leader epochs, and reports whether a replica has none left.
-func (s *trimStory) loseCheckpoints() (lostAll bool) {
+// loseCheckpoints removes some files with leader epochs.
+func (s *trimStory) loseCheckpoints() {
 	for _, m := range s.replicas {
-		forgets := !s.draw.oneIn(3) || m == s.diverged
-		if forgets {
+		if !s.draw.oneIn(3) || m == s.diverged {
 			s.note("%s forgets its trims", m.name)
 			forgetTrims(m)
 		}
 		if s.draw.oneIn(6) {
 			s.note("%s loses its leader epochs", m.name)
 			m.removeFiles("leader-epoch-checkpoint")
-			lostAll = lostAll || forgets
 		}
 	}
-	return lostAll
+}
+
+// showsElection reports whether a replica without discarded records has a checkpoint with an epoch that begins at an
+// offset. The integrity checkpoint has the same lines as the other, in a JSON string.
+func (s *trimStory) showsElection(at int) bool {
+	entry := regexp.MustCompile(fmt.Sprintf(`\d %d(\n|\\n)`, at))
+	return slices.ContainsFunc(s.replicas, func(m *machine) bool {
+		names := slices.Concat(m.glob("*-0/h1/leader-epoch-checkpoint"), m.glob("*-0/h1/integrity-checkpoint"))
+		return !m.stores("discarded") && slices.ContainsFunc(names, func(name string) bool {
+			return entry.Match(checked(fsys.ReadFile(m.currentDisk(), name))(s.world))
+		})
+	})
 }
 
 // survivors returns the records that were not trimmed, and are on a disk.
@@ -161,7 +171,7 @@ func (s *trimStory) trim() {
 func (s *trimStory) divergeAndTrim() {
 	s.startNodes(s.where(false)...)
 	s.awaitInSync(s.log, s.replicas...)
-	s.diverged, s.hiddenAt = s.leaderOf(s.log), len(s.values)
+	s.diverged, s.start = s.leaderOf(s.log), len(s.values)+1
 	next := pick(s.draw, slices.DeleteFunc(slices.Clone(s.replicas), func(m *machine) bool { return m == s.diverged }))
 	s.discard(s.diverged, next)
 	s.add()
@@ -169,7 +179,6 @@ func (s *trimStory) divergeAndTrim() {
 		next.upload(s.log)
 	}
 	s.add()
-	s.start = s.hiddenAt + 1
 	s.note("trimming to %d, where the log of %s ends", s.start, s.diverged.name)
 	checked(s.awaitLeader(s.log).DeleteRecords(s.ctx, tiers.Offset(s.start)))(s.world)
 	s.diverged.followAsReleased(next, tiers.Offset(s.start))

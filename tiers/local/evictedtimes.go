@@ -61,11 +61,11 @@ func (l *Log) noteEvicted(n int) {
 // name other records.
 func (l *Log) forgetRemoved() error {
 	l.times = evictedTimes{}
-	if l.integrity.Times == l.times && l.integrity.Trimmed == (trimmedEpochs{}) && l.integrity.Forgotten == 0 {
+	if l.integrity.Times == l.times && l.integrity.Trimmed == (trimmedEpochs{}) {
 		return nil
 	}
 	next := l.integrity
-	next.Times, next.Trimmed, next.Forgotten = l.times, trimmedEpochs{}, 0
+	next.Times, next.Trimmed = l.times, trimmedEpochs{}
 	if err := l.o.Disk.ForDeletion(func() error { return l.writeState(integrityFile, next) }); err != nil {
 		return err
 	}

@@ -268,6 +268,16 @@ func (p *Producers) firstUndecided(end tiers.Offset) tiers.Offset {
 	return end
 }
 
+// HasTransactions reports whether a known producer has begun or ended a transaction.
+func (p *Producers) HasTransactions() bool {
+	for _, one := range p.byID {
+		if one.txnFirst != tiers.NoOffset || one.coordinatorEpoch >= 0 {
+			return true
+		}
+	}
+	return false
+}
+
 // Expire removes producers idle since before and returns their number. Producers with an open
 // transaction are kept. A restart resets the idle time.
 func (p *Producers) Expire(before time.Time) int {

@@ -37,7 +37,11 @@ func (l *Log) TruncateTo(o tiers.Offset) error {
 	if ok {
 		o = min(o, h.BaseOffset)
 	}
-	return l.lower(o, min(o, l.LogStart()), func() error { return l.cutTo(o) })
+	err = l.lower(o, min(o, l.LogStart()), func() error { return l.cutTo(o) })
+	if err == nil && l.end == l.LogStart() {
+		l.ConfirmEpochs() // no doubtful record is left
+	}
+	return err
 }
 
 func (l *Log) trimLineage(o tiers.Offset) error {
@@ -172,6 +176,7 @@ func (l *Log) Restart(st Start) error {
 	if err := l.endRestart(); err != nil {
 		return l.fail("restart", err)
 	}
+	l.ConfirmEpochs() // only now, because a crash before recordRestart keeps the doubtful records
 	l.recordEvicted(st.At)
 	return nil
 }

@@ -245,7 +245,8 @@ type Beyond = replication.Beyond
 // preceding the leader's local log (KIP-405), or at the log start if the leader has everything
 // locally. Nothing is truncated until the new position is known.
 func (o *Owner) Restart(ctx context.Context, sent Position, b Beyond) (Position, error) {
-	if o.View().unaligned {
+	// A diverged log may be waiting for its leader, whose repair cannot use it while it has a doubt.
+	if v := o.View(); v.unaligned && (!v.diverged || v.doubt == noDoubt) {
 		if err := o.alignWithLeader(ctx, sent, b); err != nil {
 			return sent, err
 		}

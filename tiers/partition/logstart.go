@@ -99,8 +99,8 @@ func (o *Owner) deleteRecords(ctx context.Context, upTo tiers.Offset, unrecorded
 	}
 	select {
 	case a := <-response:
-		if a.err == nil && a.start == o.keptStart && !unrecorded {
-			a.err = o.storeKeptStart(ctx, upTo)
+		if a.err == nil && a.start == o.keptStart {
+			a.err = o.storeKeptStart(ctx, upTo, unrecorded)
 		}
 		return a.start, a.err
 	case <-ctx.Done():
@@ -292,6 +292,14 @@ type logStartStore interface {
 	StoreLogStart(ctx context.Context, f Fence, o tiers.Offset) error
 }
 
+// raiseLogStart is Registry.RaiseLogStart, which does not wait for the bucket if unrecorded is set.
+func raiseLogStart(ctx context.Context, r Registry, f Fence, to tiers.Offset, unrecorded bool) error {
+	if store, ok := r.(logStartStore); ok && unrecorded {
+		return store.StoreLogStart(ctx, f, to)
+	}
+	return r.RaiseLogStart(ctx, f, to)
+}
+
 func (j advanceJob) point() Point {
 	if j.unrecorded { // it must not queue behind the advances that wait for the bucket
 		return pointAt("start.store", j.name, j.to)
@@ -311,11 +319,7 @@ func (j advanceJob) run(ctx context.Context, t tools) outcome {
 	if err := j.keep(ctx, t.owner); err != nil {
 		return advanceDone{j, err}
 	}
-	raise := t.rows.RaiseLogStart
-	if store, ok := t.rows.(logStartStore); ok && j.unrecorded {
-		raise = store.StoreLogStart
-	}
-	r := advanceDone{j, raise(ctx, j.fence, j.to)}
+	r := advanceDone{j, raiseLogStart(ctx, t.rows, j.fence, j.to, j.unrecorded)}
 	if r.err == nil {
 		if err := j.producers.Store(ctx, t.cache); err != nil { // it must not keep retention from freeing space
 			t.owner.deps.Log.Warn("failed to save the producer state to the bucket; if the node is rebuilt from the bucket, a producer's retry may be appended twice", "err", err)

@@ -36,7 +36,7 @@ func newOwner(s *state, d Deps) *Owner {
 	o := &Owner{
 		id: s.id, deps: d, place: s.place, metrics: s.metrics, damage: s.damage, progress: s.progress, wal: s.wal.log,
 		transactions: s.transactions, cleanerQueue: s.cleaner.scheduler(),
-		keptStart: s.keptStart(), keptEpochs: s.keptEpochs(),
+		keptStart: s.keptStart(), keptEpochs: s.keptEpochs(), hadTransactions: s.local.Producers().HasTransactions(),
 		appendBudget: semaphore.NewWeighted(size), appendBudgetSize: size, cleaning: semaphore.NewWeighted(1),
 		appends: make(chan *appendCall, appendQueueLength), mail: make(chan loopRequest), successors: make(chan successor), outcomes: make(chan finished, maxJobs()),
 		fence: make(chan struct{}), closing: make(chan struct{}), done: make(chan struct{}), replaced: make(chan struct{}),

@@ -256,8 +256,9 @@ type Owner struct {
 	metrics *metrics.Set
 	reader  *read.Reader
 
-	keptStart  tiers.Offset  // see state.keptStart
-	keptEpochs tiers.Lineage // see state.keptEpochs
+	keptStart       tiers.Offset  // see state.keptStart
+	keptEpochs      tiers.Lineage // see state.keptEpochs
+	hadTransactions bool          // in the producer state, when the log opened
 
 	config           atomic.Pointer[Config] // the settings that Append validates against
 	view             atomic.Pointer[View]

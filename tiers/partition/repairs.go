@@ -64,6 +64,7 @@ func (o *Owner) ReadDisk(ctx context.Context, want local.Range) (DiskPage, error
 		epochs = &repair.Epochs{
 			Lineage: plan.ExtendEpochs(v.log.LocalLineage.TruncateStart(v.guessedBelow), o.keptEpochs), End: v.LocalLogEnd,
 			Committed: max(v.HighWatermark, v.hidden), LocalStart: v.LocalLogStart, Unconfirmed: v.unconfirmed,
+			Transactions: o.hadTransactions,
 		}
 	}
 	if withheld, err := o.withheld(v); withheld {

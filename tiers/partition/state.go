@@ -79,6 +79,7 @@ type state struct {
 	contestedEnd        tiers.Offset // a truncation below it keeps a copy, because an accepted loss asks for one
 	checked             bool         // the leader has answered a fetch without finding a divergence
 	unaligned           bool         // the log must compare its start and its earliest epochs with the leader's
+	diverged            bool         // that comparison has found discarded records
 	blank               bool         // the log has none of the leader's records, and must get its starting state from it
 	doubt               doubt
 	lastBatch           string // see Position.LastBatch

@@ -5,9 +5,10 @@ package partition
 // Before its first fetch in an epoch, such a follower therefore aligns its log with the leader's:
 //
 //   - It takes the epochs that it lacks (R22).
-//   - It drops the records that the leader's epochs show as discarded (R23), as a leader does in settleEpochs.
 //   - It lowers its log start to the leader's (T13). A higher start of the leader arrives with any fetch.
 //   - It copies the log again if it would otherwise join the ISR without the oldest records.
+//   - It does the same if the leader's epochs show its first records as discarded (R23). Until then it stores nothing,
+//     so that it finds them again after a crash, and settleEpochs does if it is elected.
 
 import (
 	"context"
@@ -33,12 +34,14 @@ func (s *state) needsAlignment() bool {
 // bucket, and no upload will fill them.
 func (s *state) lacksOldest(from tiers.Offset) bool {
 	from = max(from, s.local.LogStart())
-	return s.comparer.known().Possible > 0 && !s.tiered() && !s.isUploaded(from, s.local.LocalLogStart())
+	return s.comparer.known().Possible > 0 && !s.tiered() && !s.isUploaded(s.local.Lineage(), from, s.local.LocalLogStart())
 }
 
-// isUploaded reports whether the bucket has all offsets of a range, which may be empty.
-func (s *state) isUploaded(from, end tiers.Offset) bool {
-	return from >= end || s.index().Coverage(s.authority().Between(from, end)) >= end
+// isUploaded reports whether the bucket has a lineage's records in a range, which may be empty.
+func (s *state) isUploaded(lineage tiers.Lineage, from, end tiers.Offset) bool {
+	log := s.authority()
+	log.Lineage = lineage
+	return from >= end || s.index().Coverage(log.Between(from, end)) >= end
 }
 
 // keepsTrim is local.Log.KeepsTrim after a possible rollback, unless an accepted loss has raised the start.
@@ -47,7 +50,11 @@ func (s *state) keepsTrim(start tiers.Offset) bool {
 }
 
 // Unaligned reports whether a follower has yet to compare its log start and its earliest epochs with its leader's.
-func (o *Owner) Unaligned() bool { return o.View().unaligned }
+// One that has found discarded records counts as compared, since it may be waiting for a verification of the leader.
+func (o *Owner) Unaligned() bool {
+	v := o.View()
+	return v.unaligned && !v.diverged
+}
 
 // keptEpochs returns the lineage of a classic log that has kept a trim, with the epochs that it remembers below its
 // start. They can show another replica's records as discarded.
@@ -68,12 +75,12 @@ func (s *state) keptStart() tiers.Offset {
 }
 
 // storeKeptStart makes a repeated trim durable although the leader has nothing left to remove.
-func (o *Owner) storeKeptStart(ctx context.Context, upTo tiers.Offset) error {
+func (o *Owner) storeKeptStart(ctx context.Context, upTo tiers.Offset, unrecorded bool) error {
 	if upTo == tiers.NoOffset {
 		upTo = o.keptStart
 	}
 	fence := Fence{Partition: o.id.ID, Gen: o.id.Gen, Epoch: o.id.Epoch}
-	if err := o.deps.Registry.RaiseLogStart(ctx, fence, upTo); err != nil {
+	if err := raiseLogStart(ctx, o.deps.Registry, fence, upTo, unrecorded); err != nil {
 		return tiers.E(fault.WriteKind(err), "advance log start offset", o.place, "%w", err)
 	}
 	return nil
@@ -101,34 +108,53 @@ func (o *Owner) alignWithLeader(ctx context.Context, sent Position, b Beyond) er
 		if closed := s.checkOpen(); closed != nil || sent.tokens != s.tokens() {
 			return closed
 		}
-		began := s.local.LocalLogStart()
-		// An interrupted rewrite would count as a disk failure.
-		if err := s.onLeaderEpochs(context.WithoutCancel(ctx), leader, b.LogStart); err != nil {
-			return s.diskFailed("take the leader's epochs", err)
-		}
-		s.unaligned = false
-		// A log that has dropped discarded records has the producer state and the aborted transactions of their history.
-		if (began < s.local.LocalLogStart() || s.lacksOldest(b.LocalLogStart)) && s.canCopyAgain(b) {
-			s.doubt = refuted
-		}
-		return nil
+		return s.onAlignment(leader, b)
 	})
 }
 
-// canCopyAgain reports whether a new copy can begin, and would get every record that this log has.
-func (s *state) canCopyAgain(b Beyond) bool {
+func (s *state) onAlignment(leader tiers.Lineage, b Beyond) error {
+	lineage := s.correctedEpochs(leader)
+	front := s.discardedFront(lineage)
+	if front.To == 0 {
+		if err := s.takeEpochs(lineage, leader, b.LogStart); err != nil {
+			return s.diskFailed("take the leader's epochs", err)
+		}
+		lineage = s.authority().Lineage
+	} else if !s.diverged {
+		s.log.Error("copying the leader's log again, because an election had discarded local records before they were "+
+			"trimmed", "end_offset", front.To)
+	}
 	from := max(b.LogStart, min(s.local.LocalLogStart(), b.LocalLogStart-1))
-	return s.isUploaded(from, b.LocalLogStart)
+	verdict := plan.ReturnedFollower{
+		Diverged: front.To > 0, LacksOldest: s.lacksOldest(b.LocalLogStart),
+		CanCopy: s.isUploaded(lineage, from, b.LocalLogStart),
+	}.Verdict()
+	s.diverged, s.unaligned = front.To > 0, verdict == plan.AwaitBucket
+	if verdict == plan.SetLogAside {
+		s.doubt = refuted
+	}
+	if s.unaligned {
+		s.catalog.Invalidate()
+		return tiers.E(tiers.Conflict, "follow", s.place, "the replica must copy the log again, but the leader lacks "+
+			"records in offsets [%d,%d): repair them with `strandline verify`, or accept their loss", from, b.LocalLogStart)
+	}
+	return nil
 }
 
-func (s *state) onLeaderEpochs(ctx context.Context, leader tiers.Lineage, logStart tiers.Offset) error {
-	if below := s.local.ForgottenBelow(); below > 0 {
-		known, _ := plan.CorrectEpochs(s.knownEpochs(), below, plan.EpochWitness{Lineage: leader, Confirmed: true})
-		lineage := s.completeEpochs(plan.ExtendEpochs(known, leader))
-		if err := s.dropDiscarded(ctx, lineage); err != nil {
-			return err
-		}
-		if err := s.storeEpochs(lineage); err != nil {
+// correctedEpochs returns the lineage of a follower, with the leader's epochs in place of those that it has forgotten.
+func (s *state) correctedEpochs(leader tiers.Lineage) tiers.Lineage {
+	below := s.local.ForgottenBelow()
+	if below == 0 {
+		return s.local.Lineage()
+	}
+	known, _ := plan.CorrectEpochs(s.knownEpochs(), below, plan.EpochWitness{Lineage: leader, Confirmed: true})
+	return s.completeEpochs(plan.ExtendEpochs(known, leader))
+}
+
+// takeEpochs gives a log without discarded records the epochs and the log start of its leader.
+func (s *state) takeEpochs(corrected, leader tiers.Lineage, logStart tiers.Offset) error {
+	if s.local.ForgottenBelow() > 0 {
+		if err := s.storeEpochs(corrected); err != nil {
 			return err
 		}
 		if leader.EpochFor(s.local.LogStart()) != tiers.NoEpoch { // a leader that has kept the trim confirms nothing
@@ -184,7 +210,7 @@ func (s *state) mayHaveTransactions() bool {
 	return repair.MayHaveTransactions(files, s.local.LogEnd())
 }
 
-// dropDiscarded sets the discardedFront aside. Its offsets then count as evicted, so a repair copies the true records.
+// dropDiscarded sets a leader's discardedFront aside. Its offsets then count as evicted, so a repair copies the true records.
 // It must precede storeEpochs, or the discarded ones would pass for them.
 func (s *state) dropDiscarded(ctx context.Context, corrected tiers.Lineage) error {
 	front := s.discardedFront(corrected)

@@ -89,9 +89,10 @@ func (s *state) settleEpochs(o opening, uncompared bool) error {
 	}
 	replicas, silent, unreached := s.askForEpochs(o)
 	lineage, holders := plan.ProveEpochs(known, doubtful, slices.Concat(replicas, s.forgottenUploads()), silent)
-	// This log has no outcome for a transaction of the true records, so consumers would get those of an aborted one.
-	if end := s.discardedFront(lineage).To; lineage[0].Start < end && s.mayHaveTransactions() {
+	dispute := epochDispute{answered: len(silent) == 0}
+	if end := s.discardedFront(lineage).To; lineage[0].Start < end && !plan.CanRestore(s.mayHaveTransactions, replicas) {
 		lineage, holders = lineage.TruncateStart(end), slices.Concat(holders, o.deps.otherNodes(s.id))
+		dispute.transactions = true
 	}
 	var contested []plan.ContestedEpoch
 	if s.local.GuessedBelow() > 0 || known[0].Start < lineage[0].Start {
@@ -108,7 +109,7 @@ func (s *state) settleEpochs(o opening, uncompared bool) error {
 		return tiers.E(tiers.TimedOut, "open", s.place, "ask for the leader epochs of offsets [%d,%d): %w; stop that "+
 			"node if it keeps failing", contested[0].From, contested[0].End, unreached)
 	}
-	if err := s.checkContested(o, contested, len(silent) == 0); err != nil {
+	if err := s.checkContested(o, contested, dispute); err != nil {
 		return err
 	}
 	if err := s.dropDiscarded(o.ctx, lineage); err != nil {
@@ -134,7 +135,7 @@ func (s *state) askForEpochs(o opening) (replicas []plan.EpochWitness, silent []
 		if e := page.Epochs; err == nil && e != nil {
 			replicas = append(replicas, plan.EpochWitness{
 				Lineage: e.Lineage, Committed: e.Committed, Node: node, LocalStart: e.LocalStart, End: e.End,
-				Confirmed: !e.Unconfirmed,
+				Confirmed: !e.Unconfirmed, Transactions: e.Transactions,
 			})
 			continue
 		}
@@ -143,27 +144,39 @@ func (s *state) askForEpochs(o opening) (replicas []plan.EpochWitness, silent []
 	return replicas, silent, unreached
 }
 
-// checkContested fails unless the loss of all ranges is accepted. answered means that all replicas have sent their
-// epochs.
-func (s *state) checkContested(o opening, contested []plan.ContestedEpoch, answered bool) error {
+// epochDispute is why some offsets are contested.
+type epochDispute struct {
+	answered     bool // all replicas have sent their epochs
+	transactions bool // plan.CanRestore has refused
+}
+
+// checkContested fails unless the loss of all ranges is accepted.
+func (s *state) checkContested(o opening, contested []plan.ContestedEpoch, d epochDispute) error {
 	reopen := fmt.Sprintf("strandline topic reopen %s/%d", s.id.Name.Topic, s.id.Name.Partition)
-	held := "may have them, but its replica is offline or runs an earlier release: upgrade or start that node, " +
-		"with an empty disk if that is lost, and run `" + reopen + "`, or"
-	if answered {
-		held = "has records there that an election may have discarded:"
-	}
 	for _, c := range contested {
 		if lost := lostRecords(c.From, c.End); !o.deps.accepts(lost) {
-			lacks := "the bucket and this disk have neither the records nor the leader epochs"
-			if s.local.LocalLogStart() < c.End {
-				lacks = "no other copy confirms the trimmed records and the leader epochs"
-			}
-			return refuse(tiers.E(tiers.StorageFailed, "open", s.place, "%s of offsets [%d,%d); node %d %s give up "+
-				"these offsets with `%s --accept-loss`, which sets any copy aside",
-				lacks, c.From, c.End, c.Holder, held, reopen), lost)
+			return refuse(tiers.E(tiers.StorageFailed, "open", s.place, "%s give up these offsets with "+
+				"`%s --accept-loss`, which sets any copy aside", s.describeContested(c, d, reopen), reopen), lost)
 		}
 	}
 	return nil
+}
+
+func (s *state) describeContested(c plan.ContestedEpoch, d epochDispute, reopen string) string {
+	if d.transactions {
+		return fmt.Sprintf("an election had discarded records that this disk has in offsets [%d,%d), so it cannot "+
+			"tell which transactions were aborted among the true ones:", c.From, c.End)
+	}
+	lacks := "the bucket and this disk have neither the records nor the leader epochs"
+	if s.local.LocalLogStart() < c.End {
+		lacks = "no other copy confirms the trimmed records and the leader epochs"
+	}
+	held := "has records there that an election may have discarded:"
+	if !d.answered {
+		held = "may have them, but its replica is offline or runs an earlier release: upgrade or start that node, " +
+			"with an empty disk if that is lost, and run `" + reopen + "`, or"
+	}
+	return fmt.Sprintf("%s of offsets [%d,%d); node %d %s", lacks, c.From, c.End, c.Holder, held)
 }
 
 // giveUpContested records the loss of the ranges, and stores the lineage that makes the other replicas drop them.

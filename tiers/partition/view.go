@@ -60,6 +60,7 @@ type View struct {
 	hidden       tiers.Offset // see state.hidden
 	unchecked    bool         // see state.unchecked
 	unaligned    bool         // see state.unaligned
+	diverged     bool         // see state.diverged
 	unconfirmed  bool         // see local.Log.ForgottenBelow
 }
 
@@ -127,7 +128,7 @@ func (s *state) onView() *View {
 		v.Watermarks, v.LocalLogEnd, v.blank = log.Watermarks, log.LocalLogEnd, s.blank
 		v.doubt, v.followed, v.lastBatch = s.doubt, s.continued.Followed, s.lastBatch
 		v.awaitsProof, v.ledUnproven = s.awaitsProof(), s.continued.LedUnproven
-		v.guessedBelow, v.hidden = s.local.GuessedBelow(), s.hidden
+		v.guessedBelow, v.hidden, v.diverged = s.local.GuessedBelow(), s.hidden, s.diverged
 		v.unchecked, v.unaligned, v.unconfirmed = s.unchecked(), s.unaligned, s.local.ForgottenBelow() > 0
 		v.late, v.certain, v.givenUp = s.comparer.standing(), s.certainRollback(), s.givenUp
 		v.excisions, v.electable, v.recopying = s.excisions.excisionLevels, s.isr.Electable(), s.recopying(v.LogStart)
@@ -200,7 +201,8 @@ func (v *View) same(w *View) bool {
 		v.recopying == w.recopying && v.doubt == w.doubt && v.followed == w.followed && v.late == w.late &&
 		v.awaitsProof == w.awaitsProof && v.rescuing == w.rescuing && v.guessedBelow == w.guessedBelow &&
 		v.unchecked == w.unchecked && v.unaligned == w.unaligned && v.unconfirmed == w.unconfirmed &&
-		v.lastBatch == w.lastBatch && v.cannotLead == w.cannotLead && slices.Equal(v.electable, w.electable) &&
+		v.diverged == w.diverged && v.lastBatch == w.lastBatch && v.cannotLead == w.cannotLead &&
+		slices.Equal(v.electable, w.electable) &&
 		errors.Is(v.CompactionErr, w.CompactionErr) && v.PolicyDue.Equal(w.PolicyDue) &&
 		v.log.Files == w.log.Files && v.Copying == w.Copying && v.Held == w.Held && v.Gone == w.Gone && v.Hold == w.Hold && v.InSync == w.InSync && v.log.Tiered == w.log.Tiered && v.blank == w.blank && v.lag == w.lag && v.log.Index == w.log.Index &&
 		v.log.Compacted == w.log.Compacted && v.log.Equal(w.log.Authority) && slices.Equal(v.log.LocalLineage, w.log.LocalLineage)

@@ -36,6 +36,35 @@ func ProveEpochs(
 	return ExtendEpochs(known.TruncateStart(from), confirmed...), holders
 }
 
+// CanRestore reports whether a leader may serve the true records in place of its discarded ones. Its log has no outcome
+// for their transactions, so consumers would get the aborted records. own reports whether that log has transactions,
+// and may read all of it.
+func CanRestore(own func() bool, others []EpochWitness) bool {
+	return !slices.ContainsFunc(others, func(w EpochWitness) bool { return w.Transactions }) && !own()
+}
+
+// ReturnedFollower is the evidence about a follower after an undone trim.
+type ReturnedFollower struct {
+	// Diverged means that the leader's epochs show its first records as discarded. It then also has the producer state
+	// and the aborted transactions of their history.
+	Diverged bool
+	// LacksOldest means that only the leader's disk has some offsets, and no upload will fill them.
+	LacksOldest bool
+	// CanCopy means that a new copy can begin, and would get every offset that this log has.
+	CanCopy bool
+}
+
+// Verdict returns KeepLog, SetLogAside, or AwaitBucket for a log that must not change until the leader is repaired.
+func (f ReturnedFollower) Verdict() LateVerdict {
+	switch {
+	case (f.Diverged || f.LacksOldest) && f.CanCopy:
+		return SetLogAside
+	case f.Diverged:
+		return AwaitBucket
+	}
+	return KeepLog
+}
+
 // DisputedEpochs is the last difference that nothing decides. It is zero if there is none.
 type DisputedEpochs struct {
 	End  tiers.Offset

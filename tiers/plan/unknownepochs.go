@@ -39,6 +39,7 @@ type EpochWitness struct {
 
 	LocalStart, End tiers.Offset // of a replica's log
 	Confirmed       bool         // it has not undone a trim without its epochs, or has compared those since
+	Transactions    bool         // its producer state has some
 }
 
 // before returns the committed part of w that can precede an epoch in one log.

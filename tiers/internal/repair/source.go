@@ -44,8 +44,9 @@ type Epochs struct {
 	Committed tiers.Offset // the high watermark that the replica last knew
 	End       tiers.Offset
 
-	LocalStart  tiers.Offset
-	Unconfirmed bool `json:",omitempty"` // see local.Log.ForgottenBelow
+	LocalStart   tiers.Offset
+	Unconfirmed  bool `json:",omitempty"` // see local.Log.ForgottenBelow
+	Transactions bool `json:",omitempty"` // the producer state had some when the log opened
 }
 
 // Doubt qualifies a page from a disk that may be from before a rollback.
