@@ -90,7 +90,9 @@ type heldSegments struct {
 	held *atomic.Bool
 }
 
-func (s heldSegments) Segments(ctx context.Context, id tiers.PartitionID, gen tiers.HistoryGen) ([]tiers.RemoteSegment, error) {
+func (s heldSegments) Segments(
+	ctx context.Context, id tiers.PartitionID, gen tiers.HistoryGen,
+) ([]tiers.RemoteSegment, error) {
 	for s.held.Load() && ctx.Err() == nil {
 		time.Sleep(time.Millisecond)
 	}

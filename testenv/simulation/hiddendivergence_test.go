@@ -114,6 +114,28 @@ func TestHiddenDivergenceYieldsToAnotherReplica(t *testing.T) {
 	}
 }
 
+// The corrupt batch may be transactional. It must not pass for an empty one in the copy of the segment's rest.
+func TestHiddenDivergenceInACorruptSegment(t *testing.T) {
+	directed(t, func(w *world, a, _, c *machine) {
+		p := w.createOld(settings{}, c, a)
+		older := w.stores().clone()
+		w.hideDivergence(p, a, c, func() {})
+		w.elect(p, c)
+		w.must(w.awaitLeader(p).Roll(w.ctx))
+		w.stopNodes(a)
+		w.produce(p, "last")
+		w.restoreSharedStores(older)
+		forgetTrims(a, c)
+		c.corruptValue("kept")
+		w.recoverAndStartAll(a)
+		w.sleep(time.Minute)
+		w.must(containing(checked(a.conditions())(w), "cannot tell which transactions were aborted"))
+		w.must(a.admin().Reopen(w.ctx, "t", 0, true))
+		w.wantFromEachLeader(p, []*machine{c, a}, atOffsets(0, "old"), atOffsets(2, "kept", "last"))
+		w.require(a.stores("replacement"), "the record was not set aside")
+	})
+}
+
 // a has neither a record nor an epoch of the trimmed offsets, so only its upload shows the election.
 func TestHiddenDivergenceYieldsToTheBucket(t *testing.T) {
 	directed(t, func(w *world, a, _, c *machine) {

@@ -107,7 +107,8 @@ func TestDivergedFollowerCopiesTheLogAfterACrash(t *testing.T) {
 			w.applyRecover(recoverOn(a, nil))
 			w.own.setLost(false)
 			w.startNodes(b, c) // no leader is elected without a
-			hits := disks[c.id-1].Load().Add(fsys.Fault{Kinds: fsys.OpRename | fsys.OpLink, Name: ".log", Skip: skip, Sticky: true})
+			stop := fsys.Fault{Kinds: fsys.OpRename | fsys.OpLink, Name: ".log", Skip: skip, Sticky: true}
+			hits := disks[c.id-1].Load().Add(stop)
 			w.startNodes(a)
 			w.sleep(3 * lease)
 			interrupted = hits() > 0

@@ -149,3 +149,24 @@ func TestFollowerKeepsTheStartAfterAnAcceptedLoss(t *testing.T) {
 		w.wantRecords(p, atOffsets(1, "returns", "kept"))
 	})
 }
+
+func TestCompactedFollowerUndoesATrimWithItsLeader(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p, _ := w.createEmpty("false", a, b)
+		w.must(a.configure(p, settings{"cleanup.policy": "compact,delete"}))
+		older := w.stores().clone()
+		w.stopNodes(b)
+		w.connect(p).write(keyed("returns", "trimmed"))
+		w.connect(p).write(keyed("hot", "replaced"))
+		w.connect(p).write(keyed("hot", "kept"))
+		w.must(w.awaitLeader(p).Roll(w.ctx))
+		w.await("the compaction", func() bool { return a.compact(p) == nil && !a.stores("replaced") })
+		checked(w.awaitLeader(p).DeleteRecords(w.ctx, 1))(w)
+		w.startNodes(b)
+		w.awaitInSync(p, a, b)
+		w.restoreSharedStores(older)
+		w.recoverAndStartAll(a)
+		w.equal(w.awaitLeader(p).Identity().Node, a.nodeID())
+		w.wantAfterFailover(p, a, b, append(atOffsets(0, "trimmed"), atOffsets(2, "kept")...))
+	})
+}

@@ -106,6 +106,19 @@ func (w *world) applyRecover(run *recoverRun) (plan *gateway.RecoveryPlan) {
 	return plan
 }
 
+func TestRecoverLeavesANeedlessDatabaseUnused(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p := w.createOld(settings{}, a, b)
+		w.stopNodes(a, b, c)
+		run := w.newRecoverRun(nil)
+		run.previous = w.database.Swap(model.New(model.Options{}))
+		w.equal(w.applyRecover(run).Summary, "continue from the previous database, and leave the new one unused")
+		w.database.Store(run.previous)
+		w.startNodes(a, b, c)
+		w.wantValues(p, "old")
+	})
+}
+
 func TestRecoverOfACluster(t *testing.T) {
 	for _, c := range []struct {
 		lostDisks        int

@@ -19,12 +19,18 @@ const defaultUndoneTrims = 6
 func TestUndoneTrims(t *testing.T) {
 	first, count := selectSeeds(t, defaultUndoneTrims)
 	for seed := first; seed < first+count; seed++ {
-		t.Run(fmt.Sprint("seed-", seed), func(t *testing.T) {
-			directed(t, func(w *world, _, _, _ *machine) {
-				(&trimStory{world: w, draw: newDice(seed, 0)}).play()
-			})
-		})
+		t.Run(fmt.Sprint("seed-", seed), func(t *testing.T) { playUndoneTrim(t, seed) })
 	}
+}
+
+// A diverged follower has guessed its earlier epochs, and learns of an accepted loss before it takes its leader's.
+func TestAcceptedLossSettlesNoGuess(t *testing.T) { playUndoneTrim(t, 7037) }
+
+// The leader lacks a range in which a follower has a discarded record, and then a true one.
+func TestRepairTakesTheRecordsAfterADiscardedOne(t *testing.T) { playUndoneTrim(t, 7176) }
+
+func playUndoneTrim(t *testing.T, seed uint64) {
+	directed(t, func(w *world, _, _, _ *machine) { (&trimStory{world: w, draw: newDice(seed, 0)}).play() })
 }
 
 type trimStory struct {

@@ -10,7 +10,14 @@ func (l *Log) GuessedBelow() tiers.Offset { return l.guessedBelow }
 
 // SettleEpochs stores a lineage in place of a guessed one. It may differ from the batches only where the caller is
 // about to replace them.
-func (l *Log) SettleEpochs(lineage tiers.Lineage) error {
+func (l *Log) SettleEpochs(lineage tiers.Lineage) error { return l.replaceEpochs(lineage, 0) }
+
+// AmendEpochs is SettleEpochs for a change that leaves the guess as doubtful as it was.
+func (l *Log) AmendEpochs(lineage tiers.Lineage) error {
+	return l.replaceEpochs(lineage, l.guessedBelow)
+}
+
+func (l *Log) replaceEpochs(lineage tiers.Lineage, guessedBelow tiers.Offset) error {
 	const op = "settle leader epochs"
 	if err := l.usable(op); err != nil {
 		return err
@@ -18,12 +25,12 @@ func (l *Log) SettleEpochs(lineage tiers.Lineage) error {
 	if err := lineage.Valid(); err != nil {
 		return tiers.E(tiers.InvalidRequest, op, l.place, "%w", err)
 	}
-	guessedBelow := l.guessedBelow
-	l.guessedBelow = 0
+	before := l.guessedBelow
+	l.guessedBelow = guessedBelow
 	// A full disk must open, because only then can it delete anything.
 	err := l.o.Disk.ForDeletion(func() error { return l.setLineage(lineage.TruncateStart(l.LogStart())) })
 	if err != nil {
-		l.guessedBelow = guessedBelow
+		l.guessedBelow = before
 		return err
 	}
 	l.recordEvicted(l.LocalLogStart())

@@ -34,7 +34,8 @@ func (s *state) needsAlignment() bool {
 // bucket, and no upload will fill them.
 func (s *state) lacksOldest(from tiers.Offset) bool {
 	from = max(from, s.local.LogStart())
-	return s.comparer.known().Possible > 0 && !s.tiered() && !s.isUploaded(s.local.Lineage(), from, s.local.LocalLogStart())
+	return s.comparer.known().Possible > 0 && !s.tiered() &&
+		!s.isUploaded(s.local.Lineage(), from, s.local.LocalLogStart())
 }
 
 // isUploaded reports whether the bucket has a lineage's records in a range, which may be empty.
@@ -210,8 +211,8 @@ func (s *state) mayHaveTransactions() bool {
 	return repair.MayHaveTransactions(files, s.local.LogEnd())
 }
 
-// dropDiscarded sets a leader's discardedFront aside. Its offsets then count as evicted, so a repair copies the true records.
-// It must precede storeEpochs, or the discarded ones would pass for them.
+// dropDiscarded sets a leader's discardedFront aside. Its offsets then count as evicted, so a repair copies the true
+// records. It must precede storeEpochs, or the discarded ones would pass for them.
 func (s *state) dropDiscarded(ctx context.Context, corrected tiers.Lineage) error {
 	front := s.discardedFront(corrected)
 	if front.To == 0 {

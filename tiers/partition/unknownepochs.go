@@ -274,5 +274,6 @@ func (s *state) yieldEpochs(losses []AcceptedLoss) error {
 	if slices.Equal(lineage, s.local.Lineage()) {
 		return nil
 	}
-	return s.storeEpochs(lineage)
+	s.incarnation++
+	return s.local.AmendEpochs(lineage) // the losses say nothing about the earlier offsets
 }

@@ -200,11 +200,23 @@ func (r segmentRecords) borrow(
 			*aborted = append(*aborted, abortedWithin(page.Aborted, local.Range{From: want.From, To: next})...)
 			return next, true, nil
 		}
-		if page.Segment.To > want.From {
-			resume = min(resume, page.Segment.To)
+		if end := cmp.Or(r.foreignEnd(page), page.Segment.To); end > want.From {
+			resume = min(resume, end)
 		}
 	}
 	return resume, false, unknown
+}
+
+// foreignEnd returns the end of the batches of another history with which a page begins, or 0. Those of this log can
+// follow them, if the replica had diverged below a log start (R23).
+func (r segmentRecords) foreignEnd(page Page) (end tiers.Offset) {
+	for h := range page.batches {
+		if r.inLineage(h) {
+			break
+		}
+		end = h.Next()
+	}
+	return end
 }
 
 // inLineage reports whether a batch of another copy belongs to this log. A replica that missed an
