@@ -109,7 +109,7 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 		Shared: c.Control != "", URL: d.PreviousControl, Store: d.PreviousStore, FS: base.FS, Dir: c.DataDir,
 	}
 	o.KeepDatabase, o.Held, o.Recovering = d.KeepDatabase, previous.Held(), d.recovering
-	o.KeepReplicas = c.Control != "" && d.InPlace && d.Promote // so that a dry run has the same notes
+	o.KeepReplicas = c.Control != "" && d.InPlace && (d.Promote || d.recovering) // for the notes of a dry run
 	if d.InPlace && c.Control == "" {
 		if o.Disk, err = recovery.Logs(base.FS, c.DataDir); err != nil {
 			return rep, err

@@ -4,6 +4,7 @@ package simulation
 
 import (
 	"context"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -119,6 +120,27 @@ func TestEraseFindsASegmentWhoseRewriteWasTrimmed(t *testing.T) {
 		w.await("the deletion", func() bool { return w.awaitLeader(p).RemoteBytes() == 0 })
 		held.Store(false)
 		w.equal(w.awaitReceipt(id, admin.EraseReceipt.Ended).State, admin.EraseComplete)
+		w.wantNowhere(`"ana"`)
+	})
+}
+
+// The rollback brings the old segment back into the bucket, while the leader's disk has its rewrite.
+func TestEraseDryRunCountsTheRecordsThatOnlyTheBucketHas(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p := w.createOn("t", settings{"file.delete.delay.ms": "0"}, a)
+		w.produce(p, `{"id":"ana"}`, `{"id":"bob"}`)
+		w.uploadAll(p, 2)
+		older := w.stores().clone()
+		w.awaitReceipt(eraseAna(w, c), admin.EraseReceipt.Ended)
+		w.restoreSharedStores(older)
+		w.recoverAndStartAll(a)
+		w.equal(w.consume(p, 1), atOffsets(1, `{"id":"bob"}`))
+
+		preview := checked(c.admin().EraseTopics(w.ctx, strings.NewReader("ana"), admin.EraseTopicsOptions{
+			DryRun: true, Targets: []admin.EraseTarget{{Topic: "t", Field: "id"}},
+		}))(w)
+		w.equal(preview.Records, 1)
+		w.equal(w.awaitReceipt(eraseAna(w, c), admin.EraseReceipt.Ended).Records, 1)
 		w.wantNowhere(`"ana"`)
 	})
 }

@@ -4,6 +4,7 @@ package simulation
 // A rollback that undoes the trim must not bring them back.
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"slices"
@@ -183,11 +184,12 @@ func TestHiddenDivergenceWithoutTheTrueRecordIsALoss(t *testing.T) {
 	})
 }
 
-// The same with c as the follower, which cannot copy a's log until that loss is accepted.
-func TestDivergedFollowerAwaitsAnAcceptedLoss(t *testing.T) {
-	for _, noticed := range []bool{false, true} {
-		t.Run(fmt.Sprint("noticed ", noticed), func(t *testing.T) {
-			directed(t, func(w *world, a, _, c *machine) {
+// The same with c as the follower, which cannot copy a's log until that loss is accepted. If it is stopped meanwhile,
+// the accepted loss must not make its log pass for the leader's.
+func TestDivergedFollowerCopiesTheLogAfterAnAcceptedLoss(t *testing.T) {
+	for _, stopped := range []bool{false, true} {
+		t.Run(fmt.Sprint("stopped ", stopped), func(t *testing.T) {
+			directed(t, func(w *world, a, b, c *machine) {
 				p := w.createOld(settings{}, c, a)
 				older := w.stores().clone()
 				w.hideDivergence(p, a, c, func() { a.upload(p) })
@@ -196,11 +198,51 @@ func TestDivergedFollowerAwaitsAnAcceptedLoss(t *testing.T) {
 				w.produce(p, "last")
 				w.restoreSharedStores(older)
 				forgetTrims(c)
-				w.resumeAfterRollback(noticed, a)
+				if stopped {
+					w.applyRecover(recoverOn(a, nil))
+					w.own.setLost(false)
+					w.startNodes(a, b)
+					w.must(a.electIn("t"))
+				} else {
+					w.startNodes(a, b, c)
+				}
 				w.sleep(time.Minute)
-				w.equal(c.inSync(p.row()), false)
 				w.acceptDamage(p)
+				w.startNodes(w.stoppedMachines()...)
 				w.wantFromEachLeader(p, []*machine{a, c, a}, atOffsets(0, "old"), atOffsets(2, "kept", "last"))
+				w.require(c.stores("discarded"), "the log was not set aside")
+			})
+		})
+	}
+}
+
+// Only c has the first record, and no copy has the second. a could not take a part of its hole, so c must not wait.
+func TestDivergedFollowerAwaitsNoImpossibleRepair(t *testing.T) {
+	for name, configs := range map[string]settings{
+		"untiered":  {"remote.storage.enable": "false"},
+		"paused":    {"remote.log.copy.disable": "true"},
+		"compacted": {"remote.storage.enable": "false", "cleanup.policy": "compact,delete"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			directed(t, func(w *world, a, _, c *machine) {
+				p, older := w.createEmpty(cmp.Or(configs["remote.storage.enable"], "true"), c, a)
+				w.produce(p, "old")
+				w.hideDivergence(p, a, c, func() { w.must(w.awaitLeader(p).Roll(w.ctx)) })
+				w.produce(p, "more")
+				w.stopNodes(c)
+				checked(w.awaitLeader(p).DeleteRecords(w.ctx, 3))(w)
+				w.await("the deletion", func() bool { return !a.stores("replacement") })
+				w.produce(p, "last")
+				w.restoreSharedStores(older)
+				forgetTrims(c)
+				w.applyRecover(recoverOn(a, nil))
+				w.own.setLost(false)
+				w.startInTurn(0, 1)
+				w.must(a.configure(p, configs))
+				w.startNodes(c)
+				w.passStatus(func(string) bool { return true })
+				w.wantFromEachLeader(p, []*machine{c, a}, atOffsets(2, "kept", "more", "last"))
+				w.require(c.stores("old"), "the log was not set aside")
 			})
 		})
 	}

@@ -199,7 +199,7 @@ func TestRepeatedRecoveryAwaitsEveryReplica(t *testing.T) {
 		f, saved := w.purgeAfterCopies(nil, "first")
 		saved.returnDisks(w.machines[0])
 		plan := w.applyRecover(w.newRecoverRun(losePurge["lost"](f, saved)))
-		w.must(containing(plan.Notes, "repeat any `strandline topic trim`"))
+		w.must(containing(plan.Notes, "repeat any `strandline topic trim`", "repeat any `strandline topic erase`"))
 		w.own.setLost(false)
 		w.startInTurn(0)
 		w.stopNodes(w.machines[0])

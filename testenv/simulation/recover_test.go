@@ -119,6 +119,17 @@ func TestRecoverLeavesANeedlessDatabaseUnused(t *testing.T) {
 	})
 }
 
+func TestDryRunOfARebuildWarnsOfOutdatedReplicas(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		w.createOn("t", settings{"cleanup.policy": "compact"}, a, b)
+		w.stopNodes(a, b, c)
+		w.database.Store(model.New(model.Options{}))
+		run := w.newRecoverRun(nil)
+		run.dryRun = true
+		w.must(containing(checked(w.recoverOnce(run))(w).Notes, "deleted keys can return in t"))
+	})
+}
+
 func TestRecoverOfACluster(t *testing.T) {
 	for _, c := range []struct {
 		lostDisks        int

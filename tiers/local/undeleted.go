@@ -4,7 +4,6 @@ package local
 // the disk until the log is opened again, and an erase request would wait for as long.
 
 import (
-	"errors"
 	"path"
 	"strings"
 
@@ -30,18 +29,16 @@ func (c *handles) queueDeletion(f *file) {
 	c.undeleted = append(c.undeleted, f)
 }
 
-// retryDeletions deletes the queued files. It forgets a missing one only while the data directory is in place.
+// retryDeletions deletes the queued files. A deletion counts only if the data directory was in place before and
+// after it.
 func (d *Disk) retryDeletions() {
-	if errors.Is(d.Failed(), ErrGone) { // the names may belong to another directory
-		return
-	}
 	c := &d.files
 	c.mu.Lock()
 	queued := c.undeleted
 	c.undeleted = nil
 	c.mu.Unlock()
 	for _, f := range queued {
-		if err := f.fs.Remove(f.path()); err != nil && (!isNotExist(err) || !d.isInPlace()) {
+		if !d.isInPlace() || removeIfThere(f.fs, f.path()) != nil || !d.isInPlace() {
 			c.queueDeletion(f)
 		}
 	}

@@ -66,7 +66,17 @@ func (o *Owner) CountErased(ctx context.Context, e Erased) (int64, error) {
 	if err := o.syncLogEnd(ctx, opErase); err != nil {
 		return 0, err
 	}
+	differing, err := query(ctx, o, opErase, func(s *state) (tiers.Offset, error) {
+		if err := s.checkOpen(); err != nil {
+			return 0, err
+		}
+		return view.DifferingEnd(&s.view.log, s.local.Segments()), nil
+	})
+	if err != nil {
+		return 0, err
+	}
 	p := newCleanPass(o, nil)
+	p.Reader = o.reader.FromBucketBelow(differing) // as the rewrite does
 	p.setRules(*o.config.Load(), o.deps.Now())
 	e.Gen = o.id.Gen
 	return p.CountErased(ctx, o.id.ID, e, o.mapBudget(ctx, o.cleanerQueue.NewJob(o.id.Name.Topic, jobs.Erase)))

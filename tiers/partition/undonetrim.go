@@ -115,31 +115,48 @@ func (o *Owner) alignWithLeader(ctx context.Context, sent Position, b Beyond) er
 
 func (s *state) onAlignment(leader tiers.Lineage, b Beyond) error {
 	lineage := s.correctedEpochs(leader)
-	front := s.discardedFront(lineage)
-	if front.To == 0 {
+	discarded := s.discardedRange(lineage)
+	evidence := plan.ReturnedFollower{Diverged: discarded.To > 0}
+	if evidence.Diverged {
+		evidence.Needed = s.fillsLeader(lineage, discarded, b)
+	} else {
 		if err := s.takeEpochs(lineage, leader, b.LogStart); err != nil {
 			return s.diskFailed("take the leader's epochs", err)
 		}
-		lineage = s.authority().Lineage
-	} else if !s.diverged {
-		s.log.Error("copying the leader's log again, because an election had discarded local records before they were "+
-			"trimmed", "end_offset", front.To)
+		from := max(b.LogStart, min(s.local.LocalLogStart(), b.LocalLogStart-1))
+		evidence.LacksOldest = s.lacksOldest(b.LocalLogStart)
+		evidence.CanCopy = s.isUploaded(s.authority().Lineage, from, b.LocalLogStart)
 	}
-	from := max(b.LogStart, min(s.local.LocalLogStart(), b.LocalLogStart-1))
-	verdict := plan.ReturnedFollower{
-		Diverged: front.To > 0, LacksOldest: s.lacksOldest(b.LocalLogStart),
-		CanCopy: s.isUploaded(lineage, from, b.LocalLogStart),
-	}.Verdict()
-	s.diverged, s.unaligned = front.To > 0, verdict == plan.AwaitBucket
-	if verdict == plan.SetLogAside {
-		s.doubt = refuted
-	}
-	if s.unaligned {
+	verdict := evidence.Verdict()
+	s.diverged, s.unaligned = evidence.Diverged, verdict == plan.AwaitBucket
+	switch verdict {
+	case plan.AwaitBucket:
 		s.catalog.Invalidate()
-		return tiers.E(tiers.Conflict, "follow", s.place, "the replica must copy the log again, but the leader lacks "+
-			"records in offsets [%d,%d): repair them with `strandline verify`, or accept their loss", from, b.LocalLogStart)
+		return tiers.E(tiers.Conflict, "follow", s.place, "the replica must copy the log again, but has records that "+
+			"the leader lacks: repair those with `strandline verify %s/%d --deep`", s.id.Name.Topic, s.id.Name.Partition)
+	case plan.SetLogAside:
+		s.doubt = refuted
+		if s.diverged {
+			s.log.Error("copying the leader's log again, because an election had discarded local records before they "+
+				"were trimmed", "from_offset", discarded.From, "end_offset", discarded.To)
+		}
+	default:
 	}
 	return nil
+}
+
+// fillsLeader reports whether the local records around the discarded ones can fill a hole in the leader's log, which
+// b describes. A leader without uploads can take only its whole hole, and that of a compacted log may take nothing.
+func (s *state) fillsLeader(lineage tiers.Lineage, discarded local.Range, b Beyond) bool {
+	switch start := s.local.LocalLogStart(); {
+	case s.compacted(), s.config.Remote && !s.tiered():
+		return false
+	case !s.tiered():
+		return start <= b.LogStart && b.LogStart < b.LocalLogStart && b.LocalLogStart <= discarded.From
+	default:
+		return !s.isUploaded(lineage, max(start, b.LogStart), min(discarded.From, b.LocalLogStart)) ||
+			!s.isUploaded(lineage, max(discarded.To, b.LogStart), min(s.local.LogEnd(), b.LocalLogStart))
+	}
 }
 
 // correctedEpochs returns the lineage of a follower, with the leader's epochs in place of those that it has forgotten.
@@ -192,16 +209,19 @@ func (s *state) forgottenUploads() (uploads []plan.EpochWitness) {
 	return uploads
 }
 
-// discardedFront returns the local log up to its last record whose epoch differs from a corrected lineage. To is 0 if
-// there is none.
-func (s *state) discardedFront(corrected tiers.Lineage) local.Range {
-	front := local.Range{From: s.local.LocalLogStart()}
-	for _, own := range upload.SplitGap(s.local.Lineage(), front.From, min(s.local.ForgottenBelow(), s.local.LogEnd())) {
-		if remoteindex.Agree(s.local.Lineage(), corrected, own.From, own.End) < own.End {
-			front.To = own.End
+// discardedRange returns the local records from the first to the last whose epoch differs from a corrected lineage.
+// To is 0 if there are none.
+func (s *state) discardedRange(corrected tiers.Lineage) (r local.Range) {
+	lineage, end := s.local.Lineage(), min(s.local.ForgottenBelow(), s.local.LogEnd())
+	for _, own := range upload.SplitGap(lineage, s.local.LocalLogStart(), end) {
+		if from := remoteindex.Agree(lineage, corrected, own.From, own.End); from < own.End {
+			if r.To == 0 {
+				r.From = from
+			}
+			r.To = own.End
 		}
 	}
-	return front
+	return r
 }
 
 // mayHaveTransactions reports whether the local log has a transactional batch, or cannot be read.
@@ -211,10 +231,10 @@ func (s *state) mayHaveTransactions() bool {
 	return repair.MayHaveTransactions(files, s.local.LogEnd())
 }
 
-// dropDiscarded sets a leader's discardedFront aside. Its offsets then count as evicted, so a repair copies the true
-// records. It must precede storeEpochs, or the discarded ones would pass for them.
+// dropDiscarded sets a leader's log aside up to the end of its discardedRange. Those offsets then count as evicted, so
+// a repair copies the true records. It must precede storeEpochs, or the discarded ones would pass for them.
 func (s *state) dropDiscarded(ctx context.Context, corrected tiers.Lineage) error {
-	front := s.discardedFront(corrected)
+	front := local.Range{From: s.local.LocalLogStart(), To: s.discardedRange(corrected).To}
 	if front.To == 0 {
 		return nil
 	}

@@ -90,7 +90,7 @@ func (s *state) settleEpochs(o opening, uncompared bool) error {
 	replicas, silent, unreached := s.askForEpochs(o)
 	lineage, holders := plan.ProveEpochs(known, doubtful, slices.Concat(replicas, s.forgottenUploads()), silent)
 	dispute := epochDispute{answered: len(silent) == 0}
-	if end := s.discardedFront(lineage).To; lineage[0].Start < end && !plan.CanRestore(s.mayHaveTransactions, replicas) {
+	if end := s.discardedRange(lineage).To; lineage[0].Start < end && !plan.CanRestore(s.mayHaveTransactions, replicas) {
 		lineage, holders = lineage.TruncateStart(end), slices.Concat(holders, o.deps.otherNodes(s.id))
 		dispute.transactions = true
 	}
@@ -269,6 +269,9 @@ func (s *state) yieldEpochs(losses []AcceptedLoss) error {
 	}
 	lineage := s.local.Lineage()
 	for _, l := range losses {
+		if to := l.Offsets.To; !l.SetAside && s.local.LocalLogStart() < to && to <= s.local.ForgottenBelow() {
+			continue // a difference there can be a hidden divergence, which only alignWithLeader may end
+		}
 		lineage = plan.YieldEpochs(lineage, l.Epoch, plan.Range{From: l.Offsets.From, End: l.Offsets.To})
 	}
 	if slices.Equal(lineage, s.local.Lineage()) {

@@ -79,8 +79,8 @@
 //     that loss is accepted (unknownepochs.go).
 //   - R23: A replica that has undone a trim without its epochs compares them with the other copies.
 //     One that differs below a common epoch can show its records as discarded, so it leads only once
-//     all have answered or the loss is accepted. A follower with such records changes nothing until
-//     it can copy the whole log again (hiddendivergence.go).
+//     all have answered or the loss is accepted. A follower with such records copies the whole log
+//     again, once its leader has taken the valid ones that it lacks (hiddendivergence.go).
 //
 // Retention stops at records that are only on disk, because any remote segments after them are
 // newer. It first checks only the oldest segment and the total size, so checking an idle partition

@@ -48,6 +48,8 @@ type ReturnedFollower struct {
 	// Diverged means that the leader's epochs show its first records as discarded. It then also has the producer state
 	// and the aborted transactions of their history.
 	Diverged bool
+	// Needed means that a repair of the leader can take valid records from a diverged log.
+	Needed bool
 	// LacksOldest means that only the leader's disk has some offsets, and no upload will fill them.
 	LacksOldest bool
 	// CanCopy means that a new copy can begin, and would get every offset that this log has.
@@ -57,10 +59,10 @@ type ReturnedFollower struct {
 // Verdict returns KeepLog, SetLogAside, or AwaitBucket for a log that must not change until the leader is repaired.
 func (f ReturnedFollower) Verdict() LateVerdict {
 	switch {
-	case (f.Diverged || f.LacksOldest) && f.CanCopy:
-		return SetLogAside
-	case f.Diverged:
+	case f.Diverged && f.Needed:
 		return AwaitBucket
+	case f.Diverged, f.LacksOldest && f.CanCopy:
+		return SetLogAside
 	}
 	return KeepLog
 }

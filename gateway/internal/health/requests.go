@@ -31,8 +31,9 @@ func (r Requests) Conditions() []client.Condition {
 	for _, e := range r.Reverted {
 		l.add(EraseReverted, fmt.Sprintf("a recovery has used copies from before the end of erase request %s, "+
 			"so its records can be back in topic %s", e.ID, e.Topic),
-			runOn("submit the request's keys again, and wait for the new request", "topic erase", e.Topic, "--status"),
-			run("then, or if the records may stay, close this finding", "topic erase --settle "+e.ID))
+			runOn("repeat the request with the same keys and targets, then check that the newer one is complete",
+				"topic erase", e.Topic, "--status"),
+			run("only then, or if the records may stay, close this finding", "topic erase --settle "+e.ID))
 	}
 	for _, restore := range r.Restores {
 		if restore.State == client.RestoreRunning && restore.Error != "" {

@@ -85,6 +85,8 @@ const (
 	laterTrimsNote = "records that were trimmed or have expired since the recovered metadata return, unless " +
 		"neither the bucket nor the leader's disk has any of them; if only some return, the status reports the " +
 		"others as unreadable; repeat any `strandline topic trim` before you start the consumers"
+	laterErasuresNote = "records that were erased since the recovered metadata can return, and no store lists those " +
+		"requests; repeat any `strandline topic erase` since then"
 	laterLogsNote = "a node sets aside the log of any topic or partition that is newer than the recovered database; " +
 		"`strandline status` then shows how to import its records"
 	laterPurgesNote = "if a replica's disk shows a later purge, its node repeats it, which deletes the bucket's " +
@@ -112,7 +114,7 @@ func (s *Survey) addLaterLogs(p *Plan, c Choice, rep *rebuild.Report) {
 	if s.Shared {
 		p.Notes = append(p.Notes, laterLogsNote, laterPurgesNote, laterLeadersNote)
 		if !c.KeepDatabase || s.Database == DatabaseOutdated {
-			p.Notes = append(p.Notes, laterTrimsNote)
+			p.Notes = append(p.Notes, laterTrimsNote, laterErasuresNote)
 		}
 		return
 	}

@@ -6,6 +6,7 @@ package read
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -62,6 +63,26 @@ type Reader struct {
 
 // New returns a Reader for p.
 func New(p Partition) *Reader { return &Reader{Partition: p, audit: newHeaderAudit(p.Validated)} }
+
+// FromBucketBelow returns a Reader that does not use the local log below an offset. The bucket must cover that range.
+func (rd *Reader) FromBucketBelow(end tiers.Offset) *Reader {
+	if end == 0 {
+		return rd
+	}
+	var mu sync.Mutex
+	var original, changed *view.View // a read detects a new View by its address
+	p := rd.Partition
+	p.Latest = func() *view.View {
+		mu.Lock()
+		defer mu.Unlock()
+		if v := rd.Latest(); v != original {
+			original, changed = v, new(*v)
+			changed.OutdatedEnd = max(v.OutdatedEnd, end)
+		}
+		return changed
+	}
+	return New(p)
+}
 
 // Prefetch starts to load the records at an offset if only the bucket has them. It does not block.
 func (rd *Reader) Prefetch(from tiers.Offset) {

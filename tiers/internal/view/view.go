@@ -169,6 +169,21 @@ func OutdatedEnd(
 	return end
 }
 
+// DifferingEnd returns the end of the uploaded records whose local copy may lack some of them, or 0 if there are none.
+// A recovery from an older bucket undoes a rewrite there, but not on the disks.
+func DifferingEnd(v *View, onDisk []local.Segment) (end tiers.Offset) {
+	for _, seg := range onDisk {
+		from := max(seg.Base, v.LogStart)
+		if !v.Tiered || from >= min(seg.Next, v.RemoteEnd) || !v.Compacted && seg.SwappedCRC == 0 {
+			continue
+		}
+		if p, _ := v.Index.Find(from, v.Readable()); !SameRecords(seg, p.Segment) {
+			end = min(seg.Next, v.RemoteEnd)
+		}
+	}
+	return end
+}
+
 // StaleEnd returns the end of the last local segment that may still hold a record which the leader
 // has erased below end, or 0 if there is none. Such a segment is outdated, or has bytes in a gap or
 // below the leader's log start that no pass has read.
