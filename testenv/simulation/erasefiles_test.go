@@ -126,7 +126,7 @@ func TestEraseFindsASegmentWhoseRewriteWasTrimmed(t *testing.T) {
 
 // The rollback brings the old segment back into the bucket, while the leader's disk has its rewrite.
 func TestEraseDryRunCountsTheRecordsThatOnlyTheBucketHas(t *testing.T) {
-	directed(t, func(w *world, a, b, c *machine) {
+	directed(t, func(w *world, a, _, c *machine) {
 		p := w.createOn("t", settings{"file.delete.delay.ms": "0"}, a)
 		w.produce(p, `{"id":"ana"}`, `{"id":"bob"}`)
 		w.uploadAll(p, 2)

@@ -142,3 +142,31 @@ func TestDivergedFollowerAwaitsTheRepairOfItsLeader(t *testing.T) {
 		}
 	}
 }
+
+// The bucket has the aborted record, and only c has its marker, for which c knows no transaction.
+func TestMarkerFromADivergedFollowerExposesNoAbortedRecord(t *testing.T) {
+	directed(t, func(w *world, a, _, c *machine) {
+		p, pr := w.createOld(settings{}, c, a), w.patientProducer()
+		w.crashNodes(a)
+		checked(w.produceOn(c, p, acksLeader, "discarded"))(w)
+		w.sleep(lease)
+		w.failOver(p, a, c)
+		pr.begin(false, p)
+		w.must(w.awaitLeader(p).Roll(w.ctx))
+		w.eventually("the abort", func() error { return pr.end(false) })
+		w.awaitEqual("the upload", func() any { return w.awaitLeader(p).View().RemoteEnd }, 2)
+		h := hiddenTransaction{w, p, a, c, w.stores().clone()}
+		w.produce(p, "kept")
+		w.trimOverDivergence(p, a, c)
+		w.stopNodes(c)
+		a.upload(p)
+		w.produce(p, "later")
+		checked(w.awaitLeader(p).DeleteRecords(w.ctx, 4))(w)
+		w.await("the deletion", func() bool { return !a.stores("kept") })
+		w.restoreSharedStores(h.older)
+		forgetTrims(c)
+		w.recoverAndStartAll(a)
+		w.passStatus(func(string) bool { return false })
+		h.wantNoAbortedRecord()
+	})
+}

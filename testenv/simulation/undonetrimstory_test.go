@@ -30,6 +30,7 @@ func TestAcceptedLossSettlesNoGuess(t *testing.T) { playUndoneTrim(t, 7037) }
 func TestRepairTakesTheRecordsAfterADiscardedOne(t *testing.T) { playUndoneTrim(t, 7176) }
 
 func playUndoneTrim(t *testing.T, seed uint64) {
+	t.Helper()
 	directed(t, func(w *world, _, _, _ *machine) { (&trimStory{world: w, draw: newDice(seed, 0)}).play() })
 }
 
