@@ -144,3 +144,30 @@ func TestEmptyLogWithoutItsCheckpointKeepsItsLastEpoch(t *testing.T) {
 		t.Errorf("got the leader epochs %s", got)
 	}
 }
+
+func TestAmendedEpochsKeepTheirGuess(t *testing.T) {
+	disk, n, l := trimmedLog(t)
+	must(t, l.DropBefore(4))
+	n.close()
+	o := n.options()
+	must(t, disk.Remove(path.Join(genDir(o.Dir, o.Gen), integrityFile)))
+	o.Known = func() (start, kept tiers.Offset) { return 0, 0 }
+	o.EarlierThan = func(tiers.Offset, tiers.LeaderEpoch) (tiers.Lineage, bool, error) {
+		return tiers.Lineage{{Epoch: 1}}, true, nil
+	}
+	var err error
+	o.Disk, err = OpenDisk(disk, root, n.out)
+	must(t, err)
+	l, _, err = Open(o)
+	must(t, err)
+
+	amended := tiers.Lineage{{Epoch: 1}, {Epoch: 3, Start: 3}}
+	must(t, l.AmendEpochs(amended))
+	if l.GuessedBelow() != 4 || l.Lineage().String() != amended.String() {
+		t.Errorf("the leader epochs %s are guessed below offset %d", l.Lineage(), l.GuessedBelow())
+	}
+	must(t, l.SettleEpochs(amended))
+	if l.GuessedBelow() != 0 {
+		t.Errorf("the settled epochs are guessed below offset %d", l.GuessedBelow())
+	}
+}

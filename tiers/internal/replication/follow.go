@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
@@ -46,7 +47,8 @@ func Check(records []byte, next, logStart tiers.Offset, epoch tiers.LeaderEpoch,
 // reads the current remote segments.
 func StartAfterRemote(ctx context.Context, latest view.Source, cache *remote.Cache, b Beyond, load func() (*remoteindex.Index, error)) (local.Start, error) {
 	later := func(format string, args ...any) (local.Start, error) {
-		return local.Start{}, tiers.E(tiers.RemoteUnavailable, "reset replica log", latest().Place, "the local log is unchanged: "+format, args...)
+		cause := tiers.Unlabeled(tiers.RemoteUnavailable, fmt.Errorf("the local log is unchanged: "+format, args...))
+		return local.Start{}, tiers.E(tiers.Other, "reset replica log", latest().Place, "%w", cause)
 	}
 	if cache == nil {
 		return later("the leader's log below offset %d is in a bucket, but this node has no bucket configured: start it with --bucket", b.LocalLogStart)
