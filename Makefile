@@ -79,7 +79,7 @@ dist:
 # out those that repeat one sequence of operations with a fault at each step, the longest ones, and those
 # that limit elapsed time. TESTS='TestA|TestB' selects tests.
 SWEEPS = AtEveryOperation|AtEveryStep|EveryOperationFails|CrashDuring|CrashCopies|SQLiteAgainstModel
-TIMED  = CompileBombs|FailingTakesNoTime
+TIMED  = CompileBombs|FailingTakesNoTime|LargePolicySettings
 LONG   = Chaos RollingUpgrade.* ElectAndReopenReportTheRealState ReleasesRefuseALaterLevel Downgrade \
          PolicyOfAnAuthor NewProjects NewCompactionProjects CargoProjectWithDependency ParseJSONExample \
          ArchiveRunsTheDemoOutsideTheCheckout IdlePartitions SlowClientsDoNotDelayOthers
