@@ -56,11 +56,12 @@ func (w *world) hideDivergence(p *partition, a, c *machine, beforeTrim func()) {
 	w.trimOverDivergence(p, a, c)
 }
 
-// trimOverDivergence trims the log of a to offset 2, where that of the crashed c ends, and starts all nodes.
-func (w *world) trimOverDivergence(p *partition, a, c *machine) {
+// trimOverDivergence trims the log of a to offset 2, where that of the crashed c ends, and starts the nodes
+// that are not to stay down.
+func (w *world) trimOverDivergence(p *partition, a, c *machine, down ...*machine) {
 	checked(w.awaitLeader(p).DeleteRecords(w.ctx, 2))(w)
 	c.followAsReleased(a, 2)
-	w.startNodes(w.stoppedMachines()...)
+	w.startNodes(slices.DeleteFunc(w.stoppedMachines(), func(m *machine) bool { return slices.Contains(down, m) })...)
 	w.awaitEqual("the trim of c", func() any { return c.localStart(p) }, tiers.Offset(2))
 	w.await("c to be in sync", func() bool { return c.inSync(p.row()) })
 	w.require(c.stores("discarded"), "the divergence was not hidden")
@@ -216,12 +217,12 @@ func TestDivergedFollowerCopiesTheLogAfterAnAcceptedLoss(t *testing.T) {
 	}
 }
 
-// Only c has the first record, and no copy has the second. a could not take a part of its hole, so c must not wait.
-func TestDivergedFollowerAwaitsNoImpossibleRepair(t *testing.T) {
+// Only c has the first record, and no copy has the second. a can take the first only by uploading it.
+func TestDivergedFollowerKeepsTheOnlyCopyForItsLeader(t *testing.T) {
 	for name, configs := range map[string]settings{
 		"untiered":  {"remote.storage.enable": "false"},
 		"paused":    {"remote.log.copy.disable": "true"},
-		"compacted": {"remote.storage.enable": "false", "cleanup.policy": "compact,delete"},
+		"compacted": {"cleanup.policy": "compact,delete"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			directed(t, func(w *world, a, _, c *machine) {
@@ -240,9 +241,15 @@ func TestDivergedFollowerAwaitsNoImpossibleRepair(t *testing.T) {
 				w.startInTurn(0, 1)
 				w.must(a.configure(p, configs))
 				w.startNodes(c)
+				w.sleep(time.Minute)
+				if name != "compacted" {
+					w.must(containing(checked(a.conditions())(w), "turn on uploads"))
+					w.must(a.configure(p, settings{"remote.storage.enable": "true", "remote.log.copy.disable": "false"}))
+					w.verifyDeeply(p)
+				}
 				w.passStatus(func(string) bool { return true })
-				w.wantFromEachLeader(p, []*machine{c, a}, atOffsets(2, "kept", "more", "last"))
-				w.require(c.stores("old"), "the log was not set aside")
+				w.wantFromEachLeader(p, []*machine{c, a}, atOffsets(0, "old"), atOffsets(2, "kept", "more", "last"))
+				w.require(c.stores("discarded"), "the log was not set aside")
 			})
 		})
 	}

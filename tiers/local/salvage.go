@@ -62,13 +62,7 @@ func (p *Producers) IndexRecords(
 	var aborted []AbortedTxn
 	d := batch.NewDecoder(0)
 	f, err := indexRecords(r, size, base, func(h batch.Header, b []byte) (err error) {
-		var m marker
-		if h.Control() {
-			m, err = readMarker(d, b)
-		}
-		if a, ok := p.apply(h, m, time.Time{}); ok {
-			aborted = append(aborted, a)
-		}
+		aborted, err = p.Replay(d, h, b, aborted)
 		each(h)
 		return err
 	})
@@ -76,6 +70,20 @@ func (p *Producers) IndexRecords(
 		f.TxnIndex, f.Producers = encodeTxnIndex(aborted), p.snapshot()
 	}
 	return f, err
+}
+
+// Replay applies the next batch of a log that is not on disk. It appends to aborted the transaction that b aborts.
+func (p *Producers) Replay(
+	d *batch.Decoder, h batch.Header, b []byte, aborted []AbortedTxn,
+) (_ []AbortedTxn, err error) {
+	var m marker
+	if h.Control() {
+		m, err = readMarker(d, b)
+	}
+	if a, ok := p.apply(h, m, time.Time{}); ok {
+		aborted = append(aborted, a)
+	}
+	return aborted, err
 }
 
 func indexRecords(

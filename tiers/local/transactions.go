@@ -88,6 +88,21 @@ func (p *Producers) End(m Marker, at tiers.Offset, timestamp int64, now time.Tim
 // FirstUndecided returns the first offset of the oldest open transaction, but at most end.
 func (p *Producers) FirstUndecided(end tiers.Offset) tiers.Offset { return p.firstUndecided(end) }
 
+// AddOpen adds the open transactions of other that p lacks or has from a later offset, and reports whether there were
+// any. Both states must be of the same offset.
+func (p *Producers) AddOpen(other *Producers) (added bool) {
+	for id, first := range other.open {
+		if own, open := p.open[id]; open && own <= first {
+			continue
+		}
+		if p.byID[id] == nil {
+			p.byID[id] = new(*other.byID[id])
+		}
+		p.byID[id].txnFirst, p.open[id], added = first, first, true
+	}
+	return added
+}
+
 // Open returns the producers that have an open transaction, in order of their IDs.
 func (p *Producers) Open() []ProducerState { return p.List(true) }
 

@@ -63,9 +63,11 @@ func (o repairHost) holeAdvice(v *view.View, verdict plan.HoleVerdict) string {
 		return handoverAdvice(o.id.Name, v, append([]tiers.NodeID{o.id.Node}, verdict.Handover...))
 	case len(verdict.Blocking) == 0:
 		return ""
-	case verdict.Blocking[0].Has:
-		return fmt.Sprintf("node %d has records there and is not in sync; verify again once it is, %s",
-			verdict.Blocking[0].Node, stopAndCopy)
+	case verdict.Blocking[0].Has: // only without uploads; the hole itself can keep that replica out of sync
+		return fmt.Sprintf("node %d has records there and is not in sync; verify again once it is. If it cannot "+
+			"catch up, turn on uploads with `strandline topic config %s --set remote.storage.enable=true "+
+			"--set remote.log.copy.disable=false` and verify again, %s",
+			verdict.Blocking[0].Node, o.id.Name.Topic, stopAndCopy)
 	}
 	return fmt.Sprintf("node %d may have records there, but its log cannot be read now; verify again once it is in sync "+
 		"and the cluster has format level 4, %s", verdict.Blocking[0].Node, stopAndCopy)

@@ -63,8 +63,8 @@ func (o *Owner) ReadDisk(ctx context.Context, want local.Range) (DiskPage, error
 	if want.From == want.To { // even from a log that awaits proof, which only an open leader can give
 		epochs = &repair.Epochs{
 			Lineage: plan.ExtendEpochs(v.log.LocalLineage.TruncateStart(v.guessedBelow), o.keptEpochs), End: v.LocalLogEnd,
-			Committed: max(v.HighWatermark, v.hidden), LocalStart: v.LocalLogStart, Unconfirmed: v.unconfirmed,
-			Transactions: o.hadTransactions,
+			Committed: max(v.HighWatermark, v.hidden), LocalStart: v.LocalLogStart,
+			Unconfirmed: v.forgottenBelow > 0, Transactions: o.hadTransactions,
 		}
 	}
 	if withheld, err := o.withheld(v); withheld {
@@ -72,6 +72,9 @@ func (o *Owner) ReadDisk(ctx context.Context, want local.Range) (DiskPage, error
 	}
 	page, err := repair.Disk(&v.log)(ctx, want)
 	page.Doubt, page.Epochs = doubtAbout(v.late), epochs
+	if v.unaligned && v.forgottenBelow > 0 { // its producer state may be that of a discarded history
+		page.ForgottenBelow, page.Producers = v.forgottenBelow, nil
+	}
 	if page.Doubt == repair.Uncompared && v.certain { // release 0.6.0 ignores the doubt
 		page.Records = nil
 	}

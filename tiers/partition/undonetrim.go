@@ -92,7 +92,7 @@ func (o *Owner) alignWithLeader(ctx context.Context, sent Position, b Beyond) er
 	const op = "read the leader's epochs"
 	var page DiskPage
 	var err error
-	if v := o.View(); o.deps.ReadReplica != nil && (v.guessedBelow > 0 || v.unconfirmed || b.LogStart < v.LogStart) {
+	if v := o.View(); o.deps.ReadReplica != nil && (v.guessedBelow > 0 || v.forgottenBelow > 0 || b.LogStart < v.LogStart) {
 		page, err = o.deps.ReadReplica(ctx, o.id.Leader, o.id, local.Range{})
 	}
 	if err == nil && page.Offline {
@@ -116,9 +116,10 @@ func (o *Owner) alignWithLeader(ctx context.Context, sent Position, b Beyond) er
 func (s *state) onAlignment(leader tiers.Lineage, b Beyond) error {
 	lineage := s.correctedEpochs(leader)
 	discarded := s.discardedRange(lineage)
-	evidence := plan.ReturnedFollower{Diverged: discarded.To > 0}
+	// The leader forgets the epochs that showed the divergence if it trims those offsets meanwhile.
+	evidence := plan.ReturnedFollower{Diverged: discarded.To > 0 || s.diverged}
 	if evidence.Diverged {
-		evidence.Needed = s.fillsLeader(lineage, discarded, b)
+		evidence.Needed = s.hasOnlyCopy(lineage, discarded, b)
 	} else {
 		if err := s.takeEpochs(lineage, leader, b.LogStart); err != nil {
 			return s.diskFailed("take the leader's epochs", err)
@@ -133,10 +134,10 @@ func (s *state) onAlignment(leader tiers.Lineage, b Beyond) error {
 	case plan.AwaitBucket:
 		s.catalog.Invalidate()
 		return tiers.E(tiers.Conflict, "follow", s.place, "the replica must copy the log again, but has records that "+
-			"the leader lacks: repair those with `strandline verify %s/%d --deep`", s.id.Name.Topic, s.id.Name.Partition)
+			"the leader lacks: run `strandline verify %s/%d`, and follow its advice", s.id.Name.Topic, s.id.Name.Partition)
 	case plan.SetLogAside:
 		s.doubt = refuted
-		if s.diverged {
+		if discarded.To > 0 {
 			s.log.Error("copying the leader's log again, because an election had discarded local records before they "+
 				"were trimmed", "from_offset", discarded.From, "end_offset", discarded.To)
 		}
@@ -145,18 +146,13 @@ func (s *state) onAlignment(leader tiers.Lineage, b Beyond) error {
 	return nil
 }
 
-// fillsLeader reports whether the local records around the discarded ones can fill a hole in the leader's log, which
-// b describes. A leader without uploads can take only its whole hole, and that of a compacted log may take nothing.
-func (s *state) fillsLeader(lineage tiers.Lineage, discarded local.Range, b Beyond) bool {
-	switch start := s.local.LocalLogStart(); {
-	case s.compacted(), s.config.Remote && !s.tiered():
-		return false
-	case !s.tiered():
-		return start <= b.LogStart && b.LogStart < b.LocalLogStart && b.LocalLogStart <= discarded.From
-	default:
-		return !s.isUploaded(lineage, max(start, b.LogStart), min(discarded.From, b.LocalLogStart)) ||
-			!s.isUploaded(lineage, max(discarded.To, b.LogStart), min(s.local.LogEnd(), b.LocalLogStart))
+// hasOnlyCopy reports whether the local records around the discarded ones include any that neither the bucket nor the
+// disk of the leader has, which b describes.
+func (s *state) hasOnlyCopy(lineage tiers.Lineage, discarded local.Range, b Beyond) bool {
+	lacks := func(from, end tiers.Offset) bool {
+		return !s.isUploaded(lineage, max(from, b.LogStart), min(end, b.LocalLogStart))
 	}
+	return lacks(s.local.LocalLogStart(), discarded.From) || lacks(discarded.To, s.local.LogEnd())
 }
 
 // correctedEpochs returns the lineage of a follower, with the leader's epochs in place of those that it has forgotten.

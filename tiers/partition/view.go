@@ -56,12 +56,12 @@ type View struct {
 	certain     bool // see state.certainRollback
 	lag         Lag
 
-	guessedBelow tiers.Offset // see local.Log.GuessedBelow
-	hidden       tiers.Offset // see state.hidden
-	unchecked    bool         // see state.unchecked
-	unaligned    bool         // see state.unaligned
-	diverged     bool         // see state.diverged
-	unconfirmed  bool         // see local.Log.ForgottenBelow
+	guessedBelow   tiers.Offset // see local.Log.GuessedBelow
+	hidden         tiers.Offset // see state.hidden
+	unchecked      bool         // see state.unchecked
+	unaligned      bool         // see state.unaligned
+	diverged       bool         // see state.diverged
+	forgottenBelow tiers.Offset // see local.Log.ForgottenBelow
 }
 
 // KnownLineage is Lineage without the epochs that a follower has only guessed.
@@ -129,7 +129,7 @@ func (s *state) onView() *View {
 		v.doubt, v.followed, v.lastBatch = s.doubt, s.continued.Followed, s.lastBatch
 		v.awaitsProof, v.ledUnproven = s.awaitsProof(), s.continued.LedUnproven
 		v.guessedBelow, v.hidden, v.diverged = s.local.GuessedBelow(), s.hidden, s.diverged
-		v.unchecked, v.unaligned, v.unconfirmed = s.unchecked(), s.unaligned, s.local.ForgottenBelow() > 0
+		v.unchecked, v.unaligned, v.forgottenBelow = s.unchecked(), s.unaligned, s.local.ForgottenBelow()
 		v.late, v.certain, v.givenUp = s.comparer.standing(), s.certainRollback(), s.givenUp
 		v.excisions, v.electable, v.recopying = s.excisions.excisionLevels, s.isr.Electable(), s.recopying(v.LogStart)
 		v.cannotLead = s.comparer.pending() || s.continued.Ahead && s.sealed()
@@ -200,7 +200,7 @@ func (v *View) same(w *View) bool {
 		v.LocalLogEnd == w.LocalLogEnd && v.DurableEnd == w.DurableEnd && v.WAL == w.WAL && v.excisions == w.excisions &&
 		v.recopying == w.recopying && v.doubt == w.doubt && v.followed == w.followed && v.late == w.late &&
 		v.awaitsProof == w.awaitsProof && v.rescuing == w.rescuing && v.guessedBelow == w.guessedBelow &&
-		v.unchecked == w.unchecked && v.unaligned == w.unaligned && v.unconfirmed == w.unconfirmed &&
+		v.unchecked == w.unchecked && v.unaligned == w.unaligned && v.forgottenBelow == w.forgottenBelow &&
 		v.diverged == w.diverged && v.lastBatch == w.lastBatch && v.cannotLead == w.cannotLead &&
 		slices.Equal(v.electable, w.electable) &&
 		errors.Is(v.CompactionErr, w.CompactionErr) && v.PolicyDue.Equal(w.PolicyDue) &&

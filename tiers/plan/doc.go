@@ -81,6 +81,8 @@
 //     One that differs below a common epoch can show its records as discarded, so it leads only once
 //     all have answered or the loss is accepted. A follower with such records copies the whole log
 //     again, once its leader has taken the valid ones that it lacks (hiddendivergence.go).
+//   - R24: Records that a repair takes from a replica keep the outcome of their transaction, even if
+//     another replica has supplied its marker (tiers/internal/repair/transactions.go).
 //
 // Retention stops at records that are only on disk, because any remote segments after them are
 // newer. It first checks only the oldest segment and the total size, so checking an idle partition

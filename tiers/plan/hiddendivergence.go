@@ -48,7 +48,7 @@ type ReturnedFollower struct {
 	// Diverged means that the leader's epochs show its first records as discarded. It then also has the producer state
 	// and the aborted transactions of their history.
 	Diverged bool
-	// Needed means that a repair of the leader can take valid records from a diverged log.
+	// Needed means that a diverged log has valid records which the leader and the bucket lack.
 	Needed bool
 	// LacksOldest means that only the leader's disk has some offsets, and no upload will fill them.
 	LacksOldest bool

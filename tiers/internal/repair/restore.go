@@ -160,6 +160,9 @@ func (p *Pass) uploadHole(ctx context.Context, v *view.View) (restored bool, unk
 				unknown = cmp.Or(unknown, err)
 				continue
 			}
+			if changed, err := p.indexRun(ctx, v, &r, found); changed || err != nil {
+				return true, err
+			}
 			row := tiers.RemoteSegment{Base: r.offsets.From, End: r.offsets.To}
 			row.Epochs = plan.SegmentLineage(v.Lineage, row.Base, row.End)
 			return true, p.replace(ctx, v, row, r, found, "uploaded the records from another replica's disk")
@@ -221,7 +224,20 @@ func firstRun(ctx context.Context, v *view.View, hole local.Range, replica Sourc
 	return segmentRecords{}, salvaged{}, err
 }
 
-// prependSegment restores the records that precede the local log, back to a replica's segment boundary.
+// lastRun returns the offsets at the end of a range that the replicas have without a gap.
+func lastRun(ctx context.Context, v *view.View, run local.Range, replicas []Source) (segmentRecords, salvaged, error) {
+	for run.From < run.To {
+		r := absent(v, run, replicas...)
+		found, err := r.salvage(ctx, nil)
+		if err != nil || len(found.lost) == 0 {
+			return r, found, err
+		}
+		run.From = found.lost[len(found.lost)-1].To
+	}
+	return segmentRecords{}, salvaged{}, nil
+}
+
+// prependSegment restores the records that precede the local log, back to a replica's segment boundary or a gap.
 func (p *Pass) prependSegment(ctx context.Context, v *view.View) (restored bool, unknown error) {
 	end := v.Files.Start()
 	if v.WAL != nil || end <= v.LogStart || v.Uploaded(end-1, end) {
@@ -233,11 +249,13 @@ func (p *Pass) prependSegment(ctx context.Context, v *view.View) (restored bool,
 			unknown = cmp.Or(unknown, err)
 			continue
 		}
-		r := absent(v, local.Range{From: page.Segment.From, To: end}, p.Replicas...)
-		found, err := r.salvage(ctx, nil)
-		if err != nil || len(found.lost) > 0 {
+		r, found, err := lastRun(ctx, v, local.Range{From: page.Segment.From, To: end}, p.Replicas)
+		if err != nil || r.offsets.From >= r.offsets.To {
 			unknown = cmp.Or(unknown, err)
 			continue
+		}
+		if changed, err := p.indexRun(ctx, v, &r, found); changed || err != nil {
+			return true, err
 		}
 		err = r.rewrite(ctx, v, p.NewID(), found, func(c *local.Cleaned, _ *local.SegmentFiles) error {
 			return p.Prepend(ctx, v, c)

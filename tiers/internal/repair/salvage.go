@@ -29,6 +29,9 @@ type segmentRecords struct {
 
 	aborted []local.AbortedTxn // the segment's transaction index
 	indexed bool               // aborted is known
+	// replays means that indexRun derives the aborted transactions, so those that a copy doubts are left out.
+	replays   bool
+	producers []byte // the snapshot at the end, as far as indexRun knows it
 
 	others []Source     // copies that may have the lost batches
 	start  tiers.Offset // the log start; offsets below it are no loss
@@ -53,12 +56,13 @@ func localRecords(f *view.Files, o tiers.Offset, lineage tiers.Lineage) segmentR
 
 // salvaged is the result of a scan.
 type salvaged struct {
-	lost    []local.Range
-	changed bool               // the output differs from the input
-	thinned bool               // an intact batch lacks records
-	aborted []local.AbortedTxn // whose markers came from other copies
-	size    int64              // of the output
-	crc     uint32
+	lost          []local.Range
+	changed       bool               // the output differs from the input
+	thinned       bool               // an intact batch lacks records
+	aborted       []local.AbortedTxn // whose markers came from other copies
+	transactional bool               // an intact batch is
+	size          int64              // of the output
+	crc           uint32
 }
 
 // LacksRecords reports whether compaction or a loss has left a batch with fewer records than offsets.
@@ -90,7 +94,7 @@ func (r segmentRecords) salvage(ctx context.Context, write func([]byte) error) (
 		}
 		out.thinned = out.thinned || LacksRecords(h)
 		if next = h.Next(); h.Transactional() {
-			writers[h.ProducerID] = h
+			writers[h.ProducerID], out.transactional = h, true
 		}
 		return cmp.Or(ctx.Err(), emit(b))
 	}

@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
@@ -34,6 +35,9 @@ type Page struct {
 	Offline bool         `json:"-"` // the page is empty because the replica's node or log is offline
 	// Withheld means that the page is empty although the replica's node runs, and its disk may have the records.
 	Withheld bool `json:",omitempty"`
+
+	// ForgottenBelow is that of local.Log. A transaction in Aborted that begins below it may be a discarded one.
+	ForgottenBelow tiers.Offset `json:",omitempty"`
 
 	Epochs *Epochs `json:",omitempty"` // for an empty range, from a replica whose log is open
 }
@@ -197,7 +201,9 @@ func (r segmentRecords) borrow(
 			next = h.Next()
 		}
 		if next > want.From {
-			*aborted = append(*aborted, abortedWithin(page.Aborted, local.Range{From: want.From, To: next})...)
+			doubtful := func(a local.AbortedTxn) bool { return r.replays && a.First < page.ForgottenBelow }
+			taken := abortedWithin(page.Aborted, local.Range{From: want.From, To: next})
+			*aborted = append(*aborted, slices.DeleteFunc(taken, doubtful)...)
 			return next, true, nil
 		}
 		if end := cmp.Or(r.foreignEnd(page), page.Segment.To); end > want.From {

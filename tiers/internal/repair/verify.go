@@ -457,7 +457,7 @@ func (p *Pass) replace(
 	ctx context.Context, v *view.View, row tiers.RemoteSegment, r segmentRecords, found salvaged, how string,
 ) error {
 	err := r.rewrite(ctx, v, p.NewID(), found, func(_ *local.Cleaned, f *local.SegmentFiles) error {
-		f.Producers = p.producersAt(ctx, v, row)
+		f.Producers, _ = withOpenTransactions(p.producersAt(ctx, v, row), r.producers)
 		return p.giveUp(ctx, v, found.lost, func() error { return p.Upload(ctx, v, row, f) })
 	})
 	if err == nil {
