@@ -255,6 +255,24 @@ func TestDivergedFollowerKeepsTheOnlyCopyForItsLeader(t *testing.T) {
 	}
 }
 
+// The trim ends c's wait, and removes the leader's epochs that showed its divergence.
+func TestDivergedFollowerCopiesTheLogAfterATrim(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p, older := w.createEmpty("false", c, a)
+		w.produce(p, "old")
+		w.hideDivergence(p, a, c, func() {})
+		w.stopNodes(c)
+		w.produce(p, "lost")
+		w.trimAllAndRollBack(p, a, c, older)
+		w.startNodes(a, b, c)
+		w.sleep(time.Minute)
+		w.equal(c.glob("*-0.before-*"), "[]")
+		checked(w.awaitLeader(p).DeleteRecords(w.ctx, 4))(w)
+		w.awaitInSync(p, a, c)
+		w.require(c.stores("discarded"), "the log was not set aside")
+	})
+}
+
 // c is elected without the only replica that shows its divergence.
 func TestHiddenDivergenceAwaitsAStoppedReplica(t *testing.T) {
 	for _, accepts := range []bool{false, true} {

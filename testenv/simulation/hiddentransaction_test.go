@@ -5,12 +5,9 @@ package simulation
 
 import (
 	"fmt"
-	"maps"
-	"slices"
 	"testing"
 	"time"
 
-	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
@@ -172,79 +169,4 @@ func TestMarkerFromADivergedFollowerExposesNoAbortedRecord(t *testing.T) {
 		w.passStatus(func(string) bool { return false })
 		h.wantNoAbortedRecord()
 	})
-}
-
-// splitTransaction leaves its first record, at offset 1, only on b. c has a discarded record there, and only c has the
-// next three offsets: the aborted record and the marker of another producer, and then the first one's marker.
-func (w *world) splitTransaction(a, b, c *machine, tiered string, commits bool) *partition {
-	p, _ := w.createEmpty(tiered, c, a, b)
-	w.produce(p, "old")
-	if tiered == "true" {
-		w.uploadAll(p, 1)
-	}
-	first, other, older := w.patientProducer(), w.patientProducerOf("other"), w.stores().clone()
-	w.crashNodes(a, b)
-	checked(w.produceOn(c, p, acksLeader, "discarded"))(w)
-	w.sleep(lease)
-	w.failOver(p, a, c)
-	w.startNodes(b)
-	w.awaitInSync(p, a, b)
-	first.begin(false, p)
-	w.sleep(lease)
-	w.stopNodes(b)
-	other.begin(false, p)
-	w.eventually("the abort", func() error { return other.end(false) })
-	w.awaitEqual("the marker", func() any { return w.awaitLeader(p).View().HighWatermark }, 4)
-	w.eventually("the end", func() error { return first.end(commits) })
-	w.awaitEqual("the marker", func() any { return w.awaitLeader(p).View().LastStable }, 5)
-	w.produce(p, "kept")
-	w.trimOverDivergence(p, a, c, b)
-	w.stopNodes(c)
-	w.must(w.awaitLeader(p).Roll(w.ctx))
-	w.produce(p, "later", "last")
-	checked(w.awaitLeader(p).DeleteRecords(w.ctx, 7))(w)
-	w.await("the deletion", func() bool { return !a.stores("kept") })
-	w.restoreSharedStores(older)
-	forgetTrims(c)
-	return p
-}
-
-// If b starts late, the leader has already restored the markers, with the transaction index of c.
-func TestTransactionFromTwoReplicasKeepsItsOutcome(t *testing.T) {
-	for _, c := range []struct {
-		tiered        string
-		commits, late bool
-	}{
-		{tiered: "true"}, {tiered: "true", late: true}, {tiered: "true", late: true, commits: true},
-		{tiered: "false"}, {tiered: "false", late: true}, {tiered: "false", commits: true},
-	} {
-		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
-			directed(t, func(w *world, a, b, diverged *machine) {
-				p, want := w.splitTransaction(a, b, diverged, c.tiered, c.commits), []tiers.Offset{0, 5, 6, 7}
-				if c.commits {
-					want = slices.Insert(want, 1, 1)
-				}
-				w.applyRecover(recoverOn(a, nil))
-				w.own.setLost(false)
-				if c.late {
-					w.startNodes(a, diverged)
-					w.must(a.electIn("t"))
-					w.await("the repair", func() bool {
-						_, restored := w.keysAfterRepair(p)[5]
-						return restored
-					})
-				}
-				w.startNodes(w.stoppedMachines()...)
-				w.sleep(lease)
-				w.verifyDeeply(p)
-				w.equal(slices.Sorted(maps.Keys(w.committedKeys("t"))), want)
-				w.awaitInSync(p, a, b, diverged)
-				for _, leader := range []*machine{b, diverged, a} {
-					w.elect(p, leader)
-					w.verifyDeeply(p)
-					w.equal(slices.Sorted(maps.Keys(w.committedKeys("t"))), want)
-				}
-			})
-		})
-	}
 }

@@ -19,19 +19,12 @@ const defaultUndoneTrims = 6
 func TestUndoneTrims(t *testing.T) {
 	first, count := selectSeeds(t, defaultUndoneTrims)
 	for seed := first; seed < first+count; seed++ {
-		t.Run(fmt.Sprint("seed-", seed), func(t *testing.T) { playUndoneTrim(t, seed) })
+		t.Run(fmt.Sprint("seed-", seed), func(t *testing.T) {
+			directed(t, func(w *world, _, _, _ *machine) {
+				(&trimStory{world: w, draw: newDice(seed, 0)}).play()
+			})
+		})
 	}
-}
-
-// A diverged follower has guessed its earlier epochs, and learns of an accepted loss before it takes its leader's.
-func TestAcceptedLossSettlesNoGuess(t *testing.T) { playUndoneTrim(t, 7037) }
-
-// The leader lacks a range in which a follower has a discarded record, and then a true one.
-func TestRepairTakesTheRecordsAfterADiscardedOne(t *testing.T) { playUndoneTrim(t, 7176) }
-
-func playUndoneTrim(t *testing.T, seed uint64) {
-	t.Helper()
-	directed(t, func(w *world, _, _, _ *machine) { (&trimStory{world: w, draw: newDice(seed, 0)}).play() })
 }
 
 type trimStory struct {
@@ -43,11 +36,18 @@ type trimStory struct {
 
 	discardedAt []int    // the offsets of the discarded records
 	diverged    *machine // has kept one below its log start, as under 0.6.0; may be nil
+
+	producer           *txnProducer // may be nil
+	open               []int        // the offsets of its current transaction
+	aborted, committed []int        // those of the earlier ones
 }
 
 func (s *trimStory) play() {
 	s.replicas = s.shuffled(s.machines)[:2+s.draw.below(2)]
 	s.log, s.values = s.createOld(settings{}, s.replicas...), []string{"old"}
+	if s.draw.oneIn(2) {
+		s.producer = s.patientProducer()
+	}
 	s.change(s.draw.below(3))
 	s.startNodes(s.where(false)...)
 	s.awaitInSync(s.log, s.replicas...)
@@ -71,15 +71,37 @@ func (s *trimStory) play() {
 
 	s.recoverAndStartAll(pick(s.draw, s.machines))
 	s.followAdvice()
-	s.passStatus(func(string) bool { return true })
+	whole := true
+	s.passStatus(func(string) bool { whole = false; return true })
 	served := s.consume(s.log, 0)
 	for _, record := range served {
-		s.require(slices.Contains(history, record), "%q was discarded: %q", record, served)
+		isMarker := strings.Contains(record, ": \x00")
+		s.require(isMarker || slices.Contains(history, record), "%q was discarded: %q", record, served)
 	}
 	for _, record := range survivors {
 		s.require(slices.Contains(served, record), "%q is lost: %q", record, served)
 	}
-	s.wantFromEachLeader(s.log, slices.Concat(s.replicas, s.replicas), served)
+	for _, leader := range slices.Concat(s.replicas, s.replicas) {
+		s.wantFromEachLeader(s.log, []*machine{leader}, served)
+		if containing(served, "discarded") != nil { // such a record may have taken the place of a marker
+			s.checkOutcomes(whole)
+		}
+	}
+}
+
+// checkOutcomes reads as a consumer with read_committed. whole means that no loss was accepted, as of a marker.
+func (s *trimStory) checkOutcomes(whole bool) {
+	all, visible := s.keys("t"), s.committedKeys("t")
+	for _, at := range slices.Concat(s.aborted, s.open) {
+		_, exposed := visible[tiers.Offset(at)]
+		s.require(!exposed, "offset %d was not committed", at)
+	}
+	stable := s.awaitLeader(s.log).View().LastStable
+	for _, at := range s.committed {
+		_, served := all[tiers.Offset(at)]
+		_, shown := visible[tiers.Offset(at)]
+		s.require(shown || !served || !whole || tiers.Offset(at) >= stable, "offset %d was committed", at)
+	}
 }
 
 // loseCheckpoints removes some files with leader epochs.
@@ -117,7 +139,7 @@ func (s *trimStory) survivors() []string {
 }
 
 func (s *trimStory) isOnADisk(value string) bool {
-	return slices.ContainsFunc(s.replicas, func(m *machine) bool { return m.stores(value) })
+	return value != markerValue && slices.ContainsFunc(s.replicas, func(m *machine) bool { return m.stores(value) })
 }
 
 func (s *trimStory) change(steps int64) {
@@ -135,8 +157,8 @@ func (s *trimStory) change(steps int64) {
 		case step == 2 && follower.release == nil:
 			s.discard(leader, follower)
 		case step == 3:
-			leader.upload(s.log)
-		case step == 4:
+			s.upload(leader)
+		case step == 4 && len(s.open) == 0:
 			leader.upload(s.log)
 			leader.evictAll(s.log)
 			s.sleep(lease)
@@ -150,8 +172,41 @@ func (s *trimStory) change(steps int64) {
 
 func (s *trimStory) add() {
 	s.sleep(3 * lease) // for the in-sync replicas to settle
-	s.values = append(s.values, fmt.Sprintf("value-%02d", len(s.values)))
-	s.produce(s.log, s.values[len(s.values)-1])
+	switch step := s.draw.below(3); {
+	case s.producer == nil || step == 0:
+		s.values = append(s.values, fmt.Sprintf("value-%02d", len(s.values)))
+		s.produce(s.log, s.values[len(s.values)-1])
+	case step == 1 || len(s.open) == 0:
+		s.producer.begin(true, s.log)
+		value := fmt.Sprintf("%0200d", len(s.producer.l.all)-1)
+		s.open, s.values = append(s.open, len(s.values)), append(s.values, value)
+	default:
+		s.endTransaction(s.draw.oneIn(3))
+	}
+}
+
+// markerValue stands for a control batch in trimStory.values.
+const markerValue = "marker"
+
+func (s *trimStory) endTransaction(commit bool) {
+	s.note("ending the transaction at offsets %v: commit %t", s.open, commit)
+	s.eventually("the end of the transaction", func() error { return s.producer.end(commit) })
+	s.await("the marker", func() bool { return int(s.awaitLeader(s.log).View().LastStable) > len(s.values) })
+	if commit {
+		s.committed = append(s.committed, s.open...)
+	} else {
+		s.aborted = append(s.aborted, s.open...)
+	}
+	s.open, s.values = nil, append(s.values, markerValue)
+}
+
+// upload only closes the segment while a transaction is open.
+func (s *trimStory) upload(leader *machine) {
+	if len(s.open) > 0 {
+		s.must(s.awaitLeader(s.log).Roll(s.ctx))
+	} else {
+		leader.upload(s.log)
+	}
 }
 
 // discard leaves a record that only the leader has, and elects a follower in its place.
@@ -166,7 +221,7 @@ func (s *trimStory) discard(leader, next *machine) {
 func (s *trimStory) trim() {
 	s.awaitLeader(s.log)
 	if s.draw.oneIn(2) { // the leader then deletes the segment
-		s.leaderOf(s.log).upload(s.log)
+		s.upload(s.leaderOf(s.log))
 	}
 	s.start = max(s.start, len(s.values)-int(s.draw.below(3)))
 	s.note("trimming to %d", s.start)
@@ -183,7 +238,7 @@ func (s *trimStory) divergeAndTrim() {
 	s.discard(s.diverged, next)
 	s.add()
 	if s.draw.oneIn(3) {
-		next.upload(s.log)
+		s.upload(next)
 	}
 	s.add()
 	s.note("trimming to %d, where the log of %s ends", s.start, s.diverged.name)

@@ -92,7 +92,8 @@ func (o *Owner) alignWithLeader(ctx context.Context, sent Position, b Beyond) er
 	const op = "read the leader's epochs"
 	var page DiskPage
 	var err error
-	if v := o.View(); o.deps.ReadReplica != nil && (v.guessedBelow > 0 || v.forgottenBelow > 0 || b.LogStart < v.LogStart) {
+	v := o.View()
+	if o.deps.ReadReplica != nil && (v.guessedBelow > 0 || v.forgottenBelow > 0 || b.LogStart < v.LogStart) {
 		page, err = o.deps.ReadReplica(ctx, o.id.Leader, o.id, local.Range{})
 	}
 	if err == nil && page.Offline {

@@ -21,7 +21,6 @@ import (
 // replay is the producer state after consecutive batches.
 type replay struct {
 	*local.Producers
-	place   string
 	decoder *batch.Decoder
 	next    tiers.Offset
 }
@@ -30,13 +29,15 @@ type replay struct {
 func (t *replay) through(ctx context.Context, r segmentRecords) (aborted []local.AbortedTxn, _ salvaged, _ error) {
 	found, err := r.salvage(ctx, func(b []byte) error {
 		h, err := batch.Parse(b)
+		if err != nil {
+			return err
+		}
 		// Compaction or a loss may have removed a marker here, so the next one could end a later transaction.
-		if err == nil && (h.BaseOffset != t.next || h.Count == 0) {
-			t.Producers, err = local.LoadProducers(t.place, nil, time.Time{})
+		if h.BaseOffset != t.next || h.Count == 0 {
+			t.Producers, _ = local.LoadProducers("", nil, time.Time{}) // an empty state cannot fail
 		}
-		if t.next = h.Next(); err == nil {
-			aborted, err = t.Replay(t.decoder, h, b, aborted)
-		}
+		t.next = h.Next()
+		aborted, err = t.Replay(t.decoder, h, b, aborted)
 		return err
 	})
 	return aborted, found, err
@@ -49,7 +50,7 @@ func (p *Pass) indexRun(ctx context.Context, v *view.View, r *segmentRecords, fo
 	if err != nil || !found.transactional && len(before.Open()) == 0 {
 		return false, err
 	}
-	t := &replay{Producers: before, place: v.Place, decoder: batch.NewDecoder(0), next: r.offsets.From}
+	t := &replay{Producers: before, decoder: batch.NewDecoder(0), next: r.offsets.From}
 	r.replays = true
 	aborted, found, err := t.through(ctx, *r)
 	if err != nil {
@@ -80,14 +81,17 @@ func (p *Pass) segmentAt(v *view.View, at tiers.Offset) (_ segmentRecords, ok bo
 // indexLater replays r, and rewrites one copy of its segment if that lacks something.
 func (p *Pass) indexLater(ctx context.Context, v *view.View, t *replay, r segmentRecords) (changed bool, err error) {
 	aborted, found, err := t.through(ctx, r)
-	if t.next = r.offsets.To; err != nil || len(found.lost) > 0 {
+	t.next = r.offsets.To
+	if err != nil || len(found.lost) > 0 {
 		return false, err
 	}
 	r.producers = t.Snapshot()
 	if seg, _ := v.Files.Holding(r.offsets.From); r.offsets == (local.Range{From: seg.Base, To: seg.Next}) {
-		if r.aborted, changed = completeIndex(found.aborted, aborted); changed && seg.Active {
+		r.aborted, changed = completeIndex(found.aborted, aborted)
+		switch {
+		case changed && seg.Active:
 			return true, p.CloseActive(ctx, v)
-		} else if changed {
+		case changed:
 			return true, p.swapLocal(ctx, v, r, found)
 		}
 	}
