@@ -172,11 +172,17 @@ func (s *trimStory) change(steps int64) {
 
 func (s *trimStory) add() {
 	s.sleep(3 * lease) // for the in-sync replicas to settle
-	switch step := s.draw.below(3); {
-	case s.producer == nil || step == 0:
+	// A log that 0.6.0 has left diverged has outdated sequence numbers, and aborts the transactions that it sees as open.
+	for len(s.values) < int(s.awaitLeader(s.log).View().LogEnd) {
+		s.values = append(s.values, markerValue)
+	}
+	step := s.draw.below(3)
+	begins := step == 1 || len(s.open) == 0
+	switch {
+	case s.producer == nil || step == 0 || begins && s.leaderOf(s.log) == s.diverged:
 		s.values = append(s.values, fmt.Sprintf("value-%02d", len(s.values)))
 		s.produce(s.log, s.values[len(s.values)-1])
-	case step == 1 || len(s.open) == 0:
+	case begins:
 		s.producer.begin(true, s.log)
 		value := fmt.Sprintf("%0200d", len(s.producer.l.all)-1)
 		s.open, s.values = append(s.open, len(s.values)), append(s.values, value)

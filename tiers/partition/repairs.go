@@ -72,8 +72,8 @@ func (o *Owner) ReadDisk(ctx context.Context, want local.Range) (DiskPage, error
 	}
 	page, err := repair.Disk(&v.log)(ctx, want)
 	page.Doubt, page.Epochs = doubtAbout(v.late), epochs
-	if v.unaligned && v.forgottenBelow > 0 { // its producer state may be that of a discarded history
-		page.ForgottenBelow, page.Producers = v.forgottenBelow, nil
+	if v.unaligned {
+		page.ForgottenBelow = v.forgottenBelow
 	}
 	if page.Doubt == repair.Uncompared && v.certain { // release 0.6.0 ignores the doubt
 		page.Records = nil

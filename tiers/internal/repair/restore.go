@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
@@ -27,12 +28,12 @@ func absent(v *view.View, offsets local.Range, others ...Source) segmentRecords 
 	}
 }
 
-// completeFromDisks adds what the replicas' disks have to r, the remains of a remote segment. It returns
-// r and found unchanged if they have nothing better.
+// completeFromDisks adds to r, the remains of a remote segment, what the replicas' disks and the segments that overlap
+// it have. It returns r and found unchanged if they have nothing better.
 func (p *Pass) completeFromDisks(
 	ctx context.Context, v *view.View, row tiers.RemoteSegment, r segmentRecords, found salvaged,
 ) (_ segmentRecords, _ salvaged, unknown error) {
-	disks, trusted := append([]Source{Disk(v)}, p.Replicas...), !v.Compacted
+	disks, trusted := slices.Concat([]Source{Disk(v)}, p.Replicas, p.overlapping(v, row)), !v.Compacted
 	if !trusted && r.endsDiscarded() && row.Base >= v.OutdatedEnd { // no checksum applies, but this disk is up to date
 		disks, trusted = disks[:1], true
 	}
@@ -63,6 +64,77 @@ func (p *Pass) completeFromDisks(
 		unknown = cmp.Or(unknown, err)
 	}
 	return r, found, unknown
+}
+
+// overlapping returns the other remote segments that have offsets of row. Replicas roll at different offsets, so the
+// uploads of two leaders overlap, and a lookup finds only one of them.
+func (p *Pass) overlapping(v *view.View, row tiers.RemoteSegment) (others []Source) {
+	for other := range v.Index.All() {
+		if other.ID == row.ID || other.State != tiers.CopyFinished || other.End <= row.Base || other.Base >= row.End {
+			continue
+		}
+		alone := *v
+		alone.Index, _ = remoteindex.New(other.Partition, other.Gen, []tiers.RemoteSegment{other}) // it is a valid row
+		others = append(others, fromItsStart(Bucket(&alone, p.Cache), other.Base))
+	}
+	return others
+}
+
+// fromItsStart makes a copy that begins within the wanted offsets return its first batches, as a disk does.
+func fromItsStart(source Source, start tiers.Offset) Source {
+	return func(ctx context.Context, want local.Range) (Page, error) {
+		want.From = max(want.From, start)
+		if want.From >= want.To {
+			return Page{}, nil
+		}
+		return source(ctx, want)
+	}
+}
+
+// restorePart uploads the first run that the other copies have of a segment whose records are gone, so that keeping it
+// needs no accepted loss. Stand-ins take the place of the other offsets, and are checked in turn.
+func (p *Pass) restorePart(
+	ctx context.Context, v *view.View, row tiers.RemoteSegment, remains segmentRecords, lost []local.Range,
+) error {
+	run := local.Range{From: row.Base, To: row.End}
+	for _, l := range lost {
+		if l.From <= max(run.From, v.LogStart) {
+			run.From = l.To
+		} else {
+			run.To = min(run.To, l.From)
+		}
+	}
+	if run.From >= run.To {
+		return nil
+	}
+	r := absent(v, run, remains.others...)
+	r.lineage, r.aborted = row.Epochs, abortedWithin(slices.Clone(remains.aborted), run)
+	found, err := r.salvage(ctx, nil)
+	if err != nil || len(found.lost) > 0 {
+		return err
+	}
+	changed, err := p.indexRun(ctx, v, &r, found)
+	if err == nil && !changed {
+		part := row
+		part.Base, part.End, part.Epochs = run.From, run.To, plan.SegmentLineage(row.Epochs, run.From, run.To)
+		err = p.replace(ctx, v, part, r, found, "restored a part of the remote segment from other copies")
+	}
+	if err != nil {
+		return err
+	}
+	return p.checkLostRows(ctx, row)
+}
+
+// checkLostRows checks the segment that restorePart has worked on, or its stand-ins.
+func (p *Pass) checkLostRows(ctx context.Context, lost tiers.RemoteSegment) error {
+	for row := range p.Latest().Index.All() {
+		if row.ID == lost.ID || row.Size == tiers.StandInSize && lost.Base <= row.Base && row.End <= lost.End {
+			if err := p.check(ctx, verifyTarget{row.Base, row.End, &row, row.Size}, false); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // copyOn is what one disk has of a segment, which may be compacted.
@@ -254,8 +326,10 @@ func (p *Pass) prependSegment(ctx context.Context, v *view.View) (restored bool,
 			unknown = cmp.Or(unknown, err)
 			continue
 		}
-		if changed, err := p.indexRun(ctx, v, &r, found); changed || err != nil {
-			return true, err
+		if found.transactional { // otherwise a repair of the disk does not depend on the bucket
+			if changed, err := p.indexRun(ctx, v, &r, found); changed || err != nil {
+				return true, err
+			}
 		}
 		err = r.rewrite(ctx, v, p.NewID(), found, func(c *local.Cleaned, _ *local.SegmentFiles) error {
 			return p.Prepend(ctx, v, c)

@@ -29,8 +29,8 @@ type segmentRecords struct {
 
 	aborted []local.AbortedTxn // the segment's transaction index
 	indexed bool               // aborted is known
-	// replays means that indexRun derives the aborted transactions, so those that a copy doubts are left out.
-	replays   bool
+	// replayed means that indexRun has derived the aborted transactions, so those of an unconfirmed log are left out.
+	replayed  bool
 	producers []byte // the snapshot at the end, as far as indexRun knows it
 
 	others []Source     // copies that may have the lost batches
@@ -60,7 +60,8 @@ type salvaged struct {
 	changed       bool               // the output differs from the input
 	thinned       bool               // an intact batch lacks records
 	aborted       []local.AbortedTxn // whose markers came from other copies
-	transactional bool               // an intact batch is
+	transactional bool               // the output has a transactional batch
+	unconfirmed   bool               // some of it is from a log that may have diverged; see Page.ForgottenBelow
 	size          int64              // of the output
 	crc           uint32
 }
@@ -106,7 +107,7 @@ func (r segmentRecords) salvage(ctx context.Context, write func([]byte) error) (
 		for err == nil && l.From < l.To {
 			var found bool
 			gap := l
-			if gap.To, found, err = r.borrow(ctx, l, &out.aborted, keep); err == nil && !found {
+			if gap.To, found, err = r.borrow(ctx, l, &out, keep); err == nil && !found {
 				if gap.To > r.start {
 					out.lost = append(out.lost, gap)
 				}

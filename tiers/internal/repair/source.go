@@ -36,7 +36,8 @@ type Page struct {
 	// Withheld means that the page is empty although the replica's node runs, and its disk may have the records.
 	Withheld bool `json:",omitempty"`
 
-	// ForgottenBelow is that of local.Log. A transaction in Aborted that begins below it may be a discarded one.
+	// ForgottenBelow is set while a follower has not compared the records below it with its leader's. They may be
+	// discarded ones, and so may a transaction that begins there.
 	ForgottenBelow tiers.Offset `json:",omitempty"`
 
 	Epochs *Epochs `json:",omitempty"` // for an empty range, from a replica whose log is open
@@ -174,10 +175,10 @@ func (g Page) batches(yield func(batch.Header, []byte) bool) {
 }
 
 // borrow passes the next batches of want to keep, from the first of r.others that has them, and adds
-// their abort markers to aborted. It returns the offset that follows them. If no copy has want.From,
+// their abort markers to out. It returns the offset that follows them. If no copy has want.From,
 // found is false, and next is the first offset that a copy may have.
 func (r segmentRecords) borrow(
-	ctx context.Context, want local.Range, aborted *[]local.AbortedTxn, keep func(batch.Header, []byte) error,
+	ctx context.Context, want local.Range, out *salvaged, keep func(batch.Header, []byte) error,
 ) (next tiers.Offset, found bool, err error) {
 	resume, unknown := want.To, error(nil)
 	for _, source := range r.others {
@@ -201,9 +202,10 @@ func (r segmentRecords) borrow(
 			next = h.Next()
 		}
 		if next > want.From {
-			doubtful := func(a local.AbortedTxn) bool { return r.replays && a.First < page.ForgottenBelow }
+			doubtful := func(a local.AbortedTxn) bool { return r.replayed && a.First < page.ForgottenBelow }
 			taken := abortedWithin(page.Aborted, local.Range{From: want.From, To: next})
-			*aborted = append(*aborted, slices.DeleteFunc(taken, doubtful)...)
+			out.aborted = append(out.aborted, slices.DeleteFunc(taken, doubtful)...)
+			out.unconfirmed = out.unconfirmed || page.ForgottenBelow > 0
 			return next, true, nil
 		}
 		if end := cmp.Or(r.foreignEnd(page), page.Segment.To); end > want.From {

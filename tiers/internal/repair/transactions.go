@@ -8,39 +8,41 @@ package repair
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"time"
 
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/internal/fault"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/scanner"
 )
 
-// replay is the producer state after consecutive batches.
+// replay is the producer state after consecutive batches, and the transactions that they abort.
 type replay struct {
 	*local.Producers
 	decoder *batch.Decoder
 	next    tiers.Offset
+	aborted []local.AbortedTxn
+	broken  bool // it has forgotten its state at a missing batch
 }
 
-// through advances to the end of r, and returns the transactions that r aborts.
-func (t *replay) through(ctx context.Context, r segmentRecords) (aborted []local.AbortedTxn, _ salvaged, _ error) {
-	found, err := r.salvage(ctx, func(b []byte) error {
-		h, err := batch.Parse(b)
-		if err != nil {
-			return err
-		}
-		// Compaction or a loss may have removed a marker here, so the next one could end a later transaction.
-		if h.BaseOffset != t.next || h.Count == 0 {
-			t.Producers, _ = local.LoadProducers("", nil, time.Time{}) // an empty state cannot fail
-		}
-		t.next = h.Next()
-		aborted, err = t.Replay(t.decoder, h, b, aborted)
+func (t *replay) add(b []byte) error {
+	h, err := batch.Parse(b)
+	if err != nil {
 		return err
-	})
-	return aborted, found, err
+	}
+	// Compaction or a loss may have removed a marker here, so the next one could end a later transaction.
+	if h.BaseOffset != t.next || h.Count == 0 {
+		t.Producers, _ = local.LoadProducers("", nil, time.Time{}) // an empty state cannot fail
+		t.broken = true
+	}
+	t.next = h.Next()
+	t.aborted, err = t.Replay(t.decoder, h, b, t.aborted)
+	return err
 }
 
 // indexRun completes the transaction index of a run that is about to fill a hole, and that of the later segments with
@@ -50,70 +52,141 @@ func (p *Pass) indexRun(ctx context.Context, v *view.View, r *segmentRecords, fo
 	if err != nil || !found.transactional && len(before.Open()) == 0 {
 		return false, err
 	}
+	_, where := v.Index.Find(r.offsets.From-1, v.Whole())
+	knowsEarlier := where != remoteindex.Covered || before.Len() > 0
 	t := &replay{Producers: before, decoder: batch.NewDecoder(0), next: r.offsets.From}
-	r.replays = true
-	aborted, found, err := t.through(ctx, *r)
+	r.replayed = true
+	confirmed, err := r.salvage(ctx, t.add)
 	if err != nil {
 		return false, err
 	}
-	r.aborted, _ = completeIndex(found.aborted, aborted)
-	r.producers = t.Snapshot()
-	for end := r.offsets.To; !changed && err == nil && t.FirstUndecided(end) < end; {
-		next, ok := p.segmentAt(v, t.next)
-		if !ok {
+	r.replayed = found.unconfirmed && knowsEarlier && !t.broken
+	if r.replayed {
+		found = confirmed
+	}
+	r.aborted, _ = completeIndex(slices.Concat(r.aborted, found.aborted), t.aborted)
+	r.producers, t.aborted = t.Snapshot(), nil
+	if err := p.replayLater(ctx, v, t); err != nil {
+		return false, err
+	}
+	if err := awaitOpenTransactions(v, t, r.offsets); err != nil {
+		return false, err
+	}
+	if changed, err = p.indexLocal(ctx, v, t.aborted); changed || err != nil {
+		return changed, err
+	}
+	return p.indexRemote(ctx, v, t, r.offsets.To)
+}
+
+var errReplayed = errors.New("the replay has ended")
+
+// replayLater continues through what consumers read, until the transactions that are open now have ended. It also
+// stops at the log end, and at offsets that are unreadable.
+func (p *Pass) replayLater(ctx context.Context, v *view.View, t *replay) error {
+	from := t.next
+	for at := tiers.NoOffset; at < t.next && t.FirstUndecided(from) < from; {
+		at = t.next
+		var r segmentRecords
+		end := v.LocalLogEnd
+		if at >= v.LocalReadStart() {
+			r = localRecords(v.Files, at, v.LocalLineage)
+		} else if piece, where := v.Index.Find(at, v.Whole()); where == remoteindex.Covered {
+			row := piece.Segment
+			r.ReaderAt, r.size = scanner.Open(ctx, p.Cache.Bucket(), row), row.Size
+			r.offsets, end = local.Range{From: row.Base, To: row.End}, min(piece.End, v.LocalReadStart())
+		} else {
 			break
 		}
-		changed, err = p.indexLater(ctx, v, t, next)
-	}
-	return changed, err
-}
-
-// segmentAt returns the rest of the segment that consumers read at an offset. ok is false at a hole or the log end.
-func (p *Pass) segmentAt(v *view.View, at tiers.Offset) (_ segmentRecords, ok bool) {
-	if at >= v.Files.Start() {
-		seg, _ := v.Files.Holding(at)
-		return absent(v, local.Range{From: at, To: min(seg.Next, v.LocalLogEnd)}, Disk(v)), at < v.LocalLogEnd
-	}
-	piece, where := v.Index.Find(at, v.Whole())
-	return absent(v, local.Range{From: at, To: piece.End}, Bucket(v, p.Cache)), where == remoteindex.Covered
-}
-
-// indexLater replays r, and rewrites one copy of its segment if that lacks something.
-func (p *Pass) indexLater(ctx context.Context, v *view.View, t *replay, r segmentRecords) (changed bool, err error) {
-	aborted, found, err := t.through(ctx, r)
-	t.next = r.offsets.To
-	if err != nil || len(found.lost) > 0 {
-		return false, err
-	}
-	r.producers = t.Snapshot()
-	if seg, _ := v.Files.Holding(r.offsets.From); r.offsets == (local.Range{From: seg.Base, To: seg.Next}) {
-		r.aborted, changed = completeIndex(found.aborted, aborted)
-		switch {
-		case changed && seg.Active:
-			return true, p.CloseActive(ctx, v)
-		case changed:
-			return true, p.swapLocal(ctx, v, r, found)
+		err := local.Salvage(r, r.size, r.offsets, func(h batch.Header, b []byte) error {
+			switch {
+			case h.Next() <= at:
+				return ctx.Err()
+			case h.BaseOffset >= end || t.FirstUndecided(from) == from:
+				return errReplayed
+			}
+			return cmp.Or(ctx.Err(), t.add(b))
+		}, func(local.Range) error { return nil }) // the next batch shows the gap
+		if err != nil && !errors.Is(err, errReplayed) && !fault.InObject(err) {
+			return err
 		}
 	}
-	piece, where := v.Index.Find(r.offsets.From, v.Whole())
-	row := piece.Segment
-	if !v.Leads || !v.Tiered || where != remoteindex.Covered || r.offsets != (local.Range{From: row.Base, To: row.End}) {
+	return nil
+}
+
+// awaitOpenTransactions fails if a run has a transaction that is still open, and that the local log does not know.
+// Consumers would get its records at once, and its abort would get no index entry.
+func awaitOpenTransactions(v *view.View, t *replay, run local.Range) error {
+	first := t.FirstUndecided(run.To)
+	if first == run.To || t.next < v.LocalLogEnd || v.WAL != nil {
+		return nil
+	}
+	own, err := v.Files.Producers(v.LocalLogEnd)
+	if _, unknown := withOpenTransactions(own, t.Snapshot()); err != nil || !unknown {
+		return err
+	}
+	return tiers.E(tiers.Conflict, opRestore, v.Place, "offsets [%d,%d) are not restored yet, because the transaction "+
+		"from offset %d is still open; verify again once it has ended", run.From, run.To, first)
+}
+
+// indexLocal adds the aborted transactions to the first local segment that lacks one of its own, if there is one.
+func (p *Pass) indexLocal(ctx context.Context, v *view.View, aborted []local.AbortedTxn) (changed bool, _ error) {
+	for _, seg := range v.Files.Segments() {
+		own := abortedWithin(slices.Clone(aborted), local.Range{From: seg.Base, To: seg.Next})
+		if len(own) == 0 || seg.Base < v.OutdatedEnd {
+			continue
+		}
+		r := localRecords(v.Files, seg.Base, v.LocalLineage)
+		if r.aborted, changed = completeIndex(r.aborted, own); !changed {
+			continue
+		}
+		if seg.Active {
+			return true, p.CloseActive(ctx, v)
+		}
+		if found, err := r.salvage(ctx, nil); err != nil || len(found.lost) > 0 {
+			return false, errDamagedMarker(v, r.offsets, err)
+		}
+		return true, p.swapLocal(ctx, v, r, salvaged{})
+	}
+	return false, nil
+}
+
+// indexRemote is indexLocal for the bucket. It also completes the snapshot before a hole at which the replay has
+// stopped, because only that shows that a marker may be missing. Each segment is rewritten from its own records.
+func (p *Pass) indexRemote(ctx context.Context, v *view.View, t *replay, from tiers.Offset) (changed bool, _ error) {
+	if !v.Leads || !v.Tiered {
 		return false, nil
 	}
-	stored, err := abortedIn(ctx, p.Cache, row)
-	if err != nil {
-		return false, err
+	beforeHole := slices.ContainsFunc(v.Holes(), func(h local.Range) bool { return h.From == t.next })
+	for piece := range v.Index.Pieces(from, t.next, v.Whole()) {
+		row, own := piece.Segment, abortedWithin(slices.Clone(t.aborted), local.Range{From: piece.From, To: piece.End})
+		isLast := beforeHole && row.End == t.next
+		if len(own) == 0 && !isLast {
+			continue
+		}
+		r, part, ok, err := p.remoteRecords(ctx, v, row)
+		if err != nil {
+			return false, err
+		}
+		r.aborted, changed = completeIndex(r.aborted, own)
+		if isLast {
+			r.producers = t.Snapshot()
+			_, lacksOpen := withOpenTransactions(p.producersAt(ctx, v, row), r.producers)
+			changed = changed || lacksOpen
+		}
+		if !ok || !r.indexed || !changed { // a segment without its index serves no consumer with read_committed
+			continue
+		}
+		if found, err := r.salvage(ctx, nil); err != nil || len(found.lost) > 0 {
+			return false, errDamagedMarker(v, r.offsets, err)
+		}
+		return true, p.replace(ctx, v, part, r, salvaged{}, "completed the transaction index of the remote segment")
 	}
-	r.aborted, changed = completeIndex(stored, aborted)
-	// Only the snapshot before a hole shows that a marker may be missing.
-	if slices.ContainsFunc(v.Holes(), func(h local.Range) bool { return h.From == row.End }) {
-		_, lacksOpen := withOpenTransactions(p.producersAt(ctx, v, row), r.producers)
-		changed = changed || lacksOpen
-	}
-	if !changed {
-		return false, nil
-	}
-	return true, p.replace(ctx, v, row, r, found, "completed the transaction index of the remote segment")
+	return false, nil
+}
+
+func errDamagedMarker(v *view.View, segment local.Range, cause error) error {
+	return tiers.E(tiers.StorageFailed, opRestore, v.Place, "a transaction in the missing offsets ends in the segment "+
+		"at offset %d, so repair that first: %w", segment.From, cmp.Or(cause, errors.New("it is corrupt")))
 }
 
 // completeIndex adds to a transaction index what a replay has found, and reports whether that changes it. Either can

@@ -390,31 +390,42 @@ func (p *Pass) checkRemote(ctx context.Context, v *view.View, row tiers.RemoteSe
 	return p.repairRemote(ctx, v, row)
 }
 
-// repairRemote replaces a damaged remote segment by what is left of it and what the replicas' disks
+// remoteRecords returns what the bucket has of the servedPart of a segment.
+func (p *Pass) remoteRecords(
+	ctx context.Context, v *view.View, row tiers.RemoteSegment,
+) (r segmentRecords, part tiers.RemoteSegment, ok bool, err error) {
+	if part, ok, err = p.servedPart(ctx, v, row); !ok {
+		return r, part, false, err
+	}
+	bucket, offsets := p.Cache.Bucket(), local.Range{From: part.Base, To: part.End}
+	object, err := bucket.Stat(ctx, remote.SegmentKey(row))
+	if err != nil && !errors.Is(err, remote.ErrNotFound) && !errors.Is(err, remote.ErrChecksum) {
+		return r, part, false, err
+	}
+	stored := row
+	stored.Size = object.Size
+	r = segmentRecords{
+		ReaderAt: scanner.Open(ctx, bucket, stored), size: object.Size, offsets: offsets, lineage: v.Lineage,
+		truncated: object.Size < row.Size, inputEnd: row.End,
+	}
+	r.aborted, err = abortedIn(ctx, p.Cache, row)
+	r.aborted, r.indexed = abortedWithin(r.aborted, offsets), err == nil
+	return r, part, true, nil
+}
+
+// repairRemote replaces a damaged remote segment by what is left of it and what the other copies
 // have. The replacement keeps the generation, so it cannot outrank a later compaction.
 func (p *Pass) repairRemote(ctx context.Context, v *view.View, row tiers.RemoteSegment) error {
-	part, ok, err := p.servedPart(ctx, v, row)
+	r, row, ok, err := p.remoteRecords(ctx, v, row)
 	if errors.Is(err, errHeld) && !p.accept { // the damage stays reported, and the other segments are checked
 		return nil
 	}
 	if !ok {
 		return err
 	}
-	bucket, offsets := p.Cache.Bucket(), local.Range{From: part.Base, To: part.End}
-	object, err := bucket.Stat(ctx, remote.SegmentKey(row))
-	if err != nil && !errors.Is(err, remote.ErrNotFound) && !errors.Is(err, remote.ErrChecksum) {
-		return err
-	}
-	stored := row
-	stored.Size = object.Size
-	r := segmentRecords{
-		ReaderAt: scanner.Open(ctx, bucket, stored), size: object.Size, offsets: offsets, lineage: v.Lineage,
-		truncated: object.Size < row.Size, inputEnd: row.End,
-	}
-	r.aborted, err = abortedIn(ctx, p.Cache, row)
-	r.aborted, r.indexed = abortedWithin(r.aborted, offsets), err == nil
-	row = part
+	// A replacement of one part deletes the objects, so those must have no record and no aborted transaction left.
 	lostIndex := !r.indexed
+	gone := r.size == 0 && len(r.aborted) == 0
 	found, err := r.salvage(ctx, nil)
 	if err != nil {
 		return err
@@ -438,7 +449,11 @@ func (p *Pass) repairRemote(ctx context.Context, v *view.View, row tiers.RemoteS
 			how, elsewhere = "restored the remote segment from the records on disk", false
 		}
 	}
-	if len(found.lost) > 0 && (!p.accept || elsewhere || v.WAL != nil && row.End > v.WALStart) {
+	inWAL := v.WAL != nil && row.End > v.WALStart
+	if len(found.lost) > 0 && gone && len(r.others) > 0 && !p.accept && !v.Compacted && !inWAL {
+		return p.restorePart(ctx, v, row, r, found.lost)
+	}
+	if len(found.lost) > 0 && (!p.accept || elsewhere || inWAL) {
 		return nil
 	}
 	if !r.indexed && !p.accept { // its aborted transactions are unknown, so it stays reported for a backup to restore
@@ -457,7 +472,10 @@ func (p *Pass) replace(
 	ctx context.Context, v *view.View, row tiers.RemoteSegment, r segmentRecords, found salvaged, how string,
 ) error {
 	err := r.rewrite(ctx, v, p.NewID(), found, func(_ *local.Cleaned, f *local.SegmentFiles) error {
-		f.Producers, _ = withOpenTransactions(p.producersAt(ctx, v, row), r.producers)
+		f.Producers = r.producers
+		if !r.replayed || row.End >= v.Files.Start() { // otherwise only an unconfirmed log may have another
+			f.Producers, _ = withOpenTransactions(p.producersAt(ctx, v, row), r.producers)
+		}
 		return p.giveUp(ctx, v, found.lost, func() error { return p.Upload(ctx, v, row, f) })
 	})
 	if err == nil {

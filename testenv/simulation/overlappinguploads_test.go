@@ -1,0 +1,57 @@
+package simulation
+
+// Replicas roll at different offsets, so the uploads of two leaders overlap. Either can have records of the other.
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/remote"
+)
+
+// uploadOverlapping leaves the segments [0,3) and [1,5) in the bucket, and returns their rows.
+func (w *world) uploadOverlapping(a, b *machine) (*partition, []tiers.RemoteSegment) {
+	p := w.createOn("t", settings{}, a, b)
+	w.produce(p, "v0")
+	w.must(checked(b.broker().Owner("t", 0))(w).Roll(w.ctx))
+	w.produce(p, "v1", "v2")
+	a.upload(p)
+	w.elect(p, b)
+	w.produce(p, "v3", "v4")
+	b.upload(p)
+	rows := checked(w.database.Load().Segments(w.ctx, p.id(), 1))(w)
+	w.require(len(rows) == 2 && rows[0].End == 3 && rows[1].Base == 1, "the segments are %+v", rows)
+	return p, rows
+}
+
+func TestLostSegmentKeepsTheRecordsOfAnOverlappingOne(t *testing.T) {
+	for lost, want := range []struct {
+		damage string
+		kept   []tiers.Offset
+	}{{"[0,1)", []tiers.Offset{1, 2, 3, 4}}, {"[3,5)", []tiers.Offset{0, 1, 2}}} {
+		t.Run(fmt.Sprint("segment ", lost), func(t *testing.T) {
+			directed(t, func(w *world, a, b, c *machine) {
+				p, rows := w.uploadOverlapping(a, b)
+				w.produce(p, "v5")
+				b.upload(p)
+				w.killNodes(emptyDisk, a, b, c)
+				w.must(w.bucket.Delete(w.ctx, remote.SegmentKey(rows[lost])))
+				w.must(w.bucket.Delete(w.ctx, remote.MetaKey(rows[lost])))
+				w.recoverAndStartAll(a)
+				w.sleep(time.Minute)
+				w.must(containing(checked(a.conditions())(w), "offsets "+want.damage+" of t-0 are unreadable"))
+				w.equal(slices.Sorted(maps.Keys(w.keys("t"))), append(want.kept, 5))
+				w.passStatus(func(string) bool { return true })
+				var values []string
+				for _, o := range append(want.kept, 5) {
+					values = append(values, atOffsets(int64(o), fmt.Sprint("v", o))...)
+				}
+				w.wantFromEachLeader(p, []*machine{a, b}, values)
+			})
+		})
+	}
+}
