@@ -55,3 +55,19 @@ func TestLostSegmentKeepsTheRecordsOfAnOverlappingOne(t *testing.T) {
 		})
 	}
 }
+
+func TestLostSegmentCanBePutBackBesideAnOverlappingOne(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p, rows := w.uploadOverlapping(a, b)
+		w.killNodes(emptyDisk, a, b, c)
+		w.recoverAndStartAll(a)
+		w.passStatus(func(string) bool { return false })
+		key := remote.SegmentKey(rows[0])
+		content, _ := w.bucket.Bytes(key)
+		w.must(w.bucket.Delete(w.ctx, key))
+		w.verifyDeeply(p)
+		w.sleep(5 * time.Minute)
+		checked(w.bucket.Put(w.ctx, key, remote.BytesBody(content), remote.PutOptions{}))(w)
+		w.wantFromEachLeader(p, []*machine{a, b}, atOffsets(0, "v0", "v1", "v2", "v3", "v4"))
+	})
+}

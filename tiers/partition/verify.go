@@ -25,7 +25,7 @@ type (
 
 // Damage returns the ranges that are known to be unreadable, in offset order. Consumers stop at
 // such a range unless another tier has it. It does not wait for the loop.
-func (o *Owner) Damage() []Damage { return o.withWALDamage(o.damage.Current(o.latest())) }
+func (o *Owner) Damage() []Damage { return o.withWALDamage(o.damage.Unreadable(o.latest())) }
 
 // Verify checks segments against the index, starting at an offset, and makes the repairs that lose
 // no records. With deep, it reads every record in both tiers. Damage lists the remaining faults.

@@ -33,6 +33,11 @@ func (rd *Reader) readTiers(ctx context.Context, v *view.View, r Request, end ti
 			return rd.notCovered(v, r, from)
 		}
 		res, found, err := rd.readPiece(ctx, v, r, piece, end)
+		if fault.InObject(err) {
+			if other, ok := rd.readOverlap(ctx, v, r, piece, end); ok {
+				return other, nil
+			}
+		}
 		if err != nil || found {
 			return res, err
 		}
@@ -42,6 +47,23 @@ func (rd *Reader) readTiers(ctx context.Context, v *view.View, r Request, end ti
 		return Result{View: v}, nil
 	}
 	return rd.readTail(ctx, v, r, from, end)
+}
+
+// readOverlap reads the start of a damaged piece from another leader's upload of the same offsets, if there is one.
+func (rd *Reader) readOverlap(
+	ctx context.Context, v *view.View, r Request, damaged remoteindex.Piece, end tiers.Offset,
+) (_ Result, ok bool) {
+	if v.Compacted { // the other segment may have records that were removed since
+		return Result{}, false
+	}
+	rest := v.Without(damaged.Segment.ID)
+	piece, where := rest.Index.Find(damaged.From, rest.Readable())
+	if where != remoteindex.Covered {
+		return Result{}, false
+	}
+	res, found, err := rd.readPiece(ctx, rest, r, piece, end)
+	res.View = v
+	return res, found && err == nil
 }
 
 // notCovered returns the error for an offset that no remote segment holds. The offset is out of

@@ -19,9 +19,8 @@
 // # Repairs
 //
 //   - The records of a missing or corrupt object are uploaded again from the disks of any replicas,
-//     whatever their segment boundaries, or from the remote segments that overlap it. If those have
-//     only some records of a missing object, the others remain reported. Those of a WAL object are
-//     uploaded as a segment, after which a rebuild no longer needs that object.
+//     whatever their segment boundaries, or from the remote segments that overlap it. Those of a WAL
+//     object are uploaded as a segment, after which a rebuild no longer needs that object.
 //   - A range without a segment, or a replica's removed oldest segment files, are copied from
 //     another replica.
 //   - If only the metadata object is missing or corrupt, the segment is rewritten from its records

@@ -13,7 +13,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
@@ -28,23 +27,23 @@ func absent(v *view.View, offsets local.Range, others ...Source) segmentRecords 
 	}
 }
 
-// completeFromDisks adds to r, the remains of a remote segment, what the replicas' disks and the segments that overlap
+// completeFromCopies adds to r, the remains of a remote segment, what the replicas' disks and the segments that overlap
 // it have. It returns r and found unchanged if they have nothing better.
-func (p *Pass) completeFromDisks(
+func (p *Pass) completeFromCopies(
 	ctx context.Context, v *view.View, row tiers.RemoteSegment, r segmentRecords, found salvaged,
 ) (_ segmentRecords, _ salvaged, unknown error) {
-	disks, trusted := slices.Concat([]Source{Disk(v)}, p.Replicas, p.overlapping(v, row)), !v.Compacted
+	copies, trusted := slices.Concat([]Source{Disk(v)}, p.Replicas, p.overlapping(v, row)), !v.Compacted
 	if !trusted && r.endsDiscarded() && row.Base >= v.OutdatedEnd { // no checksum applies, but this disk is up to date
-		disks, trusted = disks[:1], true
+		copies, trusted = copies[:1], true
 	}
 	// A merged segment has every batch of its sources. Its topic may have been compacted before, so those are
 	// taken only in place of a loss.
 	if row.Generation == 0 || p.accept && !v.Compacted {
 		merged := r
-		if !r.indexed { // only the disks know the aborted transactions
+		if !r.indexed { // only the other copies know the aborted transactions
 			merged = absent(v, r.offsets)
 		}
-		merged.others, merged.lineage, merged.start = disks, row.Epochs, v.LogStart
+		merged.others, merged.lineage, merged.start = copies, row.Epochs, v.LogStart
 		got, err := merged.salvage(ctx, nil)
 		better := got.count() < found.count() || got.count() == 0
 		if err == nil && (got.equals(row) || better && trusted) {
@@ -55,8 +54,8 @@ func (p *Pass) completeFromDisks(
 		}
 		unknown = err
 	}
-	for _, disk := range disks {
-		same := copyOn(disk, v, r.offsets, row.Epochs)
+	for _, source := range copies {
+		same := copyOn(source, v, r.offsets, row.Epochs)
 		got, err := same.salvage(ctx, nil)
 		if err == nil && got.equals(row) {
 			return same, got, nil
@@ -64,77 +63,6 @@ func (p *Pass) completeFromDisks(
 		unknown = cmp.Or(unknown, err)
 	}
 	return r, found, unknown
-}
-
-// overlapping returns the other remote segments that have offsets of row. Replicas roll at different offsets, so the
-// uploads of two leaders overlap, and a lookup finds only one of them.
-func (p *Pass) overlapping(v *view.View, row tiers.RemoteSegment) (others []Source) {
-	for other := range v.Index.All() {
-		if other.ID == row.ID || other.State != tiers.CopyFinished || other.End <= row.Base || other.Base >= row.End {
-			continue
-		}
-		alone := *v
-		alone.Index, _ = remoteindex.New(other.Partition, other.Gen, []tiers.RemoteSegment{other}) // it is a valid row
-		others = append(others, fromItsStart(Bucket(&alone, p.Cache), other.Base))
-	}
-	return others
-}
-
-// fromItsStart makes a copy that begins within the wanted offsets return its first batches, as a disk does.
-func fromItsStart(source Source, start tiers.Offset) Source {
-	return func(ctx context.Context, want local.Range) (Page, error) {
-		want.From = max(want.From, start)
-		if want.From >= want.To {
-			return Page{}, nil
-		}
-		return source(ctx, want)
-	}
-}
-
-// restorePart uploads the first run that the other copies have of a segment whose records are gone, so that keeping it
-// needs no accepted loss. Stand-ins take the place of the other offsets, and are checked in turn.
-func (p *Pass) restorePart(
-	ctx context.Context, v *view.View, row tiers.RemoteSegment, remains segmentRecords, lost []local.Range,
-) error {
-	run := local.Range{From: row.Base, To: row.End}
-	for _, l := range lost {
-		if l.From <= max(run.From, v.LogStart) {
-			run.From = l.To
-		} else {
-			run.To = min(run.To, l.From)
-		}
-	}
-	if run.From >= run.To {
-		return nil
-	}
-	r := absent(v, run, remains.others...)
-	r.lineage, r.aborted = row.Epochs, abortedWithin(slices.Clone(remains.aborted), run)
-	found, err := r.salvage(ctx, nil)
-	if err != nil || len(found.lost) > 0 {
-		return err
-	}
-	changed, err := p.indexRun(ctx, v, &r, found)
-	if err == nil && !changed {
-		part := row
-		part.Base, part.End, part.Epochs = run.From, run.To, plan.SegmentLineage(row.Epochs, run.From, run.To)
-		err = p.replace(ctx, v, part, r, found, "restored a part of the remote segment from other copies")
-	}
-	if err != nil {
-		return err
-	}
-	return p.checkLostRows(ctx, row)
-}
-
-// checkLostRows checks the segment that restorePart has worked on, or its stand-ins.
-func (p *Pass) checkLostRows(ctx context.Context, lost tiers.RemoteSegment) error {
-	for row := range p.Latest().Index.All() {
-		if row.ID == lost.ID || row.Size == tiers.StandInSize && lost.Base <= row.Base && row.End <= lost.End {
-			if err := p.check(ctx, verifyTarget{row.Base, row.End, &row, row.Size}, false); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
 }
 
 // copyOn is what one disk has of a segment, which may be compacted.

@@ -423,9 +423,7 @@ func (p *Pass) repairRemote(ctx context.Context, v *view.View, row tiers.RemoteS
 	if !ok {
 		return err
 	}
-	// A replacement of one part deletes the objects, so those must have no record and no aborted transaction left.
 	lostIndex := !r.indexed
-	gone := r.size == 0 && len(r.aborted) == 0
 	found, err := r.salvage(ctx, nil)
 	if err != nil {
 		return err
@@ -442,18 +440,14 @@ func (p *Pass) repairRemote(ctx context.Context, v *view.View, row tiers.RemoteS
 		}
 	}
 	if len(found.lost) > 0 || !r.indexed {
-		if r, found, err = p.completeFromDisks(ctx, v, row, r, found); err != nil {
+		if r, found, err = p.completeFromCopies(ctx, v, row, r, found); err != nil {
 			return err
 		}
 		if len(r.others) > 0 {
-			how, elsewhere = "restored the remote segment from the records on disk", false
+			how, elsewhere = "restored the remote segment from other copies of its records", false
 		}
 	}
-	inWAL := v.WAL != nil && row.End > v.WALStart
-	if len(found.lost) > 0 && gone && len(r.others) > 0 && !p.accept && !v.Compacted && !inWAL {
-		return p.restorePart(ctx, v, row, r, found.lost)
-	}
-	if len(found.lost) > 0 && (!p.accept || elsewhere || inWAL) {
+	if len(found.lost) > 0 && (!p.accept || elsewhere || v.WAL != nil && row.End > v.WALStart) {
 		return nil
 	}
 	if !r.indexed && !p.accept { // its aborted transactions are unknown, so it stays reported for a backup to restore

@@ -113,6 +113,14 @@ func (v *View) PartlyUploaded(r local.Range) bool {
 	return r.From < r.To && !slices.Equal(v.NotUploaded(r.From, r.To), []local.Range{r})
 }
 
+// Without returns a View whose lookups do not find some remote segments. It shares the files of v.
+func (v *View) Without(ids ...tiers.SegmentID) *View {
+	other := *v
+	other.Index, _ = v.Index.MoveAll(ids, tiers.DeleteStarted)
+	other.RemoteEnd = min(v.RemoteEnd, max(v.LogStart, other.Index.Coverage(v.Whole())))
+	return &other
+}
+
 // Serves reports whether reads can select the remote segment.
 func (v *View) Serves(id tiers.SegmentID) bool {
 	row, ok := v.Index.Get(id)
