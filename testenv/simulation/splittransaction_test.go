@@ -67,8 +67,12 @@ func TestTransactionFromTwoReplicasKeepsItsOutcome(t *testing.T) {
 		tiered        string
 		commits, late bool
 	}{
-		{tiered: "true"}, {tiered: "true", late: true}, {tiered: "true", late: true, commits: true},
-		{tiered: "false"}, {tiered: "false", late: true}, {tiered: "false", commits: true},
+		{tiered: "true"},
+		{tiered: "true", late: true},
+		{tiered: "true", late: true, commits: true},
+		{tiered: "false"},
+		{tiered: "false", late: true},
+		{tiered: "false", commits: true},
 	} {
 		t.Run(fmt.Sprintf("%+v", test), func(t *testing.T) {
 			directed(t, func(w *world, a, b, c *machine) {

@@ -42,8 +42,9 @@ func data(at tiers.Offset, producer int64, value string) []byte {
 	return b
 }
 
-func marker(at tiers.Offset, producer int64, commit bool) []byte {
-	b := checked(local.Marker{ProducerID: producer, Commit: commit}.Batch(time.Time{}))
+// marker ends the transaction of producer 7.
+func marker(at tiers.Offset, commit bool) []byte {
+	b := checked(local.Marker{ProducerID: 7, Commit: commit}.Batch(time.Time{}))
 	batch.Stamp(b, at, 1)
 	return b
 }
@@ -101,8 +102,8 @@ func (h *testHost) newID() tiers.SegmentID {
 func (h *testHost) view() *view.View {
 	end := h.log.LogEnd()
 	v := &view.View{
-		Authority: view.Authority{Lineage: h.lineage, Committed: end, End: end},
-		Leads:     true, Tiered: true, IndexComplete: true, Index: h.index,
+		Lineage: h.lineage, Committed: end, End: end,
+		Leads: true, Tiered: true, IndexComplete: true, Index: h.index,
 		Files: view.NewFiles(h.log.Snapshot()), LocalLineage: h.lineage, LocalLogEnd: end,
 	}
 	v.LocalLogStart = v.Files.Start()

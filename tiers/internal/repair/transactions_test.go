@@ -31,9 +31,9 @@ func TestReplayPairsNoMarkerAcrossARemovedBatch(t *testing.T) {
 		later [][]byte
 		want  []local.AbortedTxn
 	}{
-		"adjacent":       {[][]byte{marker(1, 7, false)}, []local.AbortedTxn{{ProducerID: 7, Last: 1, LastStable: 2}}},
-		"a missing one":  {later: [][]byte{marker(2, 7, false)}},
-		"an emptied one": {later: [][]byte{batch.Gap(1, 2, 1), marker(2, 7, false)}},
+		"adjacent":       {[][]byte{marker(1, false)}, []local.AbortedTxn{{ProducerID: 7, Last: 1, LastStable: 2}}},
+		"a missing one":  {later: [][]byte{marker(2, false)}},
+		"an emptied one": {later: [][]byte{batch.Gap(1, 2, 1), marker(2, false)}},
 	} {
 		state := &replay{Producers: checked(local.LoadProducers("", nil, time.Time{})), decoder: batch.NewDecoder(0)}
 		for _, b := range slices.Insert(c.later, 0, data(0, 7, "v")) {
@@ -46,7 +46,7 @@ func TestReplayPairsNoMarkerAcrossARemovedBatch(t *testing.T) {
 }
 
 func TestRepairIndexesAnActiveSegmentThatGrows(t *testing.T) {
-	h, replica := newHost(t, 1, marker(1, 7, false)), newHost(t, 0, data(0, 7, "aborted"), nil).disk()
+	h, replica := newHost(t, 1, marker(1, false)), newHost(t, 0, data(0, 7, "aborted"), nil).disk()
 	h.tune = untiered
 	must(h.restoreFrom(t.Context(), func(ctx context.Context, want local.Range) (Page, error) {
 		h.append(data(h.log.LogEnd(), noProducer, "traffic"))
@@ -56,7 +56,7 @@ func TestRepairIndexesAnActiveSegmentThatGrows(t *testing.T) {
 }
 
 func TestRepairIndexesASegmentThatBeginsWithinAnother(t *testing.T) {
-	h := newHost(t, 2, data(2, noProducer, "b"), marker(3, 7, false), nil)
+	h := newHost(t, 2, data(2, noProducer, "b"), marker(3, false), nil)
 	h.put(t.Context(), tiers.RemoteSegment{Base: 1, End: 3}, data(1, noProducer, "a"), data(2, noProducer, "b"))
 	must(h.restoreFrom(t.Context(), newHost(t, 0, data(0, 7, "aborted"), nil).disk()))
 	h.wantAborted(t)
@@ -66,7 +66,7 @@ func TestRepairIndexesASegmentThatBeginsWithinAnother(t *testing.T) {
 func TestRepairKeepsAnAbortThatItCannotDerive(t *testing.T) {
 	h := newHost(t, 3, data(3, noProducer, "later"))
 	h.tune = untiered
-	replica := newHost(t, 0, data(0, 7, "aborted"), batch.Gap(1, 2, 1), marker(2, 7, false), nil).disk()
+	replica := newHost(t, 0, data(0, 7, "aborted"), batch.Gap(1, 2, 1), marker(2, false), nil).disk()
 	must(h.restoreFrom(t.Context(), func(ctx context.Context, want local.Range) (Page, error) {
 		page, err := replica(ctx, want)
 		page.ForgottenBelow = 3
@@ -81,16 +81,16 @@ func TestRepairAwaitsATransactionThatTheLogDoesNotKnow(t *testing.T) {
 	if err := h.restoreFrom(t.Context(), replica); tiers.KindOf(err) != tiers.Conflict || h.log.LocalLogStart() != 1 {
 		t.Fatalf("the log starts at offset %d: %v", h.log.LocalLogStart(), err)
 	}
-	h.append(marker(2, 7, false))
+	h.append(marker(2, false))
 	must(h.restoreFrom(t.Context(), replica))
 	h.wantAborted(t)
 }
 
 // The local segment has missed the rewrite of the remote one, which has the marker.
 func TestRepairIndexesARewrittenSegmentWithoutItsErasedRecords(t *testing.T) {
-	h := newHost(t, 1, marker(1, 7, false), data(2, noProducer, "erased"), data(3, noProducer, "kept"), nil)
+	h := newHost(t, 1, marker(1, false), data(2, noProducer, "erased"), data(3, noProducer, "kept"), nil)
 	h.put(t.Context(), tiers.RemoteSegment{Base: 1, End: 4, Generation: 1},
-		marker(1, 7, false), data(3, noProducer, "kept"))
+		marker(1, false), data(3, noProducer, "kept"))
 	h.tune = func(v *view.View) { v.Compacted, v.OutdatedEnd = true, 4 }
 	must(h.restoreFrom(t.Context(), newHost(t, 0, data(0, 7, "aborted"), nil).disk()))
 	row, _ := h.index.ByEpochOffset(1, 1)
@@ -101,7 +101,7 @@ func TestRepairIndexesARewrittenSegmentWithoutItsErasedRecords(t *testing.T) {
 
 func TestRepairReadsACompactedSegmentOnce(t *testing.T) {
 	const gaps = 200
-	h, batches := newHost(t, 2*gaps+2), [][]byte{marker(1, 7, true)}
+	h, batches := newHost(t, 2*gaps+2), [][]byte{marker(1, true)}
 	for i := range tiers.Offset(gaps) {
 		batches = append(batches, data(2*i+3, noProducer, strings.Repeat("v", 1000)))
 	}
