@@ -3,7 +3,8 @@ package rebuild
 // Lost segment metadata is regenerated from the records object. A row, if there is one, supplies
 // the range, the checksum and the compaction generation. Without a row the generation is unknown,
 // so the object may only fill offsets that no other segment has, or replace segments with a subset
-// of their records. Neither can bring back a record that compaction removed from them.
+// of their records. Neither can bring back a record that compaction removed from them. The uploads
+// of two leaders overlap, so one that fills offsets may also repeat the batches of others.
 
 import (
 	"bytes"
@@ -59,6 +60,7 @@ type regeneration struct {
 	target  *finding
 	others  []*finding                 // the finished segments of the same log
 	batches map[tiers.Offset]batchSize // of target, by last offset
+	crcs    map[tiers.Offset]uint32    // likewise
 }
 
 type batchSize struct{ records, bytes int64 }
@@ -74,9 +76,9 @@ func (g *regeneration) regenerate(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	seg.Size, g.batches = f.bare, map[tiers.Offset]batchSize{}
+	seg.Size, g.batches, g.crcs = f.bare, map[tiers.Offset]batchSize{}, map[tiers.Offset]uint32{}
 	m, err := partition.ReplayRecords(ctx, g.bucket, seg, producers, func(h batch.Header) {
-		g.batches[h.Last()] = batchSize{int64(h.Count), h.Size()}
+		g.batches[h.Last()], g.crcs[h.Last()] = batchSize{int64(h.Count), h.Size()}, h.CRC
 	})
 	if err != nil || m.Segment.End <= g.topic.Partitions[seg.Partition.Index].LogStart {
 		return err
@@ -160,6 +162,9 @@ func (g *regeneration) place(ctx context.Context, seg *tiers.RemoteSegment) (ok 
 			seg.Epochs = plan.SegmentLineage(o.lineage, seg.Base, seg.End)
 		}
 	}
+	if ok, err := g.extends(ctx, *seg, sources); ok || err != nil {
+		return ok, err
+	}
 	if len(sources) > 0 && g.topic.Configs[control.Rewritten] != "" {
 		return false, nil // its batches do not show whether it has replaced or erased records (CMP-K14)
 	}
@@ -178,6 +183,34 @@ func (g *regeneration) place(ctx context.Context, seg *tiers.RemoteSegment) (ok 
 		seg.Generation = max(seg.Generation, s.Generation+1)
 	}
 	return needed, nil
+}
+
+// extends reports whether seg is an ordinary upload that fills some offsets. Its other batches must be those of the
+// sources, unless they are from another leader epoch, about which the judge decides.
+func (g *regeneration) extends(ctx context.Context, seg tiers.RemoteSegment, sources []*finding) (bool, error) {
+	start, fills := g.topic.Partitions[seg.Partition.Index].LogStart, false
+	for last := range g.batches {
+		fills = fills || last >= start && !slices.ContainsFunc(sources, func(o *finding) bool {
+			return o.segment.Base <= last && last < o.segment.End
+		})
+	}
+	if !fills || slices.ContainsFunc(sources, func(o *finding) bool { return !o.valid }) {
+		return false, nil
+	}
+	for _, o := range sources {
+		s, crcs := o.segment, map[tiers.Offset]uint32{}
+		_, err := partition.ScanRecords(ctx, g.bucket, s, func(h batch.Header) { crcs[h.Last()] = h.CRC })
+		if err != nil {
+			return false, err
+		}
+		for last, crc := range g.crcs {
+			shared := s.Base <= last && last < s.End && s.Epochs.EpochFor(last) == seg.Epochs.EpochFor(last)
+			if theirs, ok := crcs[last]; shared && (!ok || theirs != crc) {
+				return false, nil
+			}
+		}
+	}
+	return true, nil
 }
 
 // agrees reports whether l covers seg and has the epoch of each of its batches.

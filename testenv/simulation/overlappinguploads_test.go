@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -69,5 +70,61 @@ func TestLostSegmentCanBePutBackBesideAnOverlappingOne(t *testing.T) {
 		w.sleep(5 * time.Minute)
 		checked(w.bucket.Put(w.ctx, key, remote.BytesBody(content), remote.PutOptions{}))(w)
 		w.wantFromEachLeader(p, []*machine{a, b}, atOffsets(0, "v0", "v1", "v2", "v3", "v4"))
+	})
+}
+
+// No snapshot lists the segment, so only its records show which offsets it has.
+func TestRebuildRegeneratesTheMetadataOfAnOverlappingSegment(t *testing.T) {
+	for lost := range 2 {
+		t.Run(fmt.Sprint("segment ", lost), func(t *testing.T) {
+			directed(t, func(w *world, a, b, c *machine) {
+				p, rows := w.uploadOverlapping(a, b)
+				w.killNodes(emptyDisk, a, b, c)
+				w.dropDatabase()
+				w.must(w.bucket.Delete(w.ctx, remote.MetaKey(rows[lost])))
+				plan := w.applyRecover(recoverOn(a, nil))
+				w.must(containing(plan.Notes, "is regenerated from its records"))
+				w.equal(plan.Unconfirmed, "[]")
+				w.own.setLost(false)
+				w.startNodes(a, b, c)
+				w.passStatus(func(string) bool { return false })
+				w.wantFromEachLeader(p, []*machine{a, b}, atOffsets(0, "v0", "v1", "v2", "v3", "v4"))
+			})
+		})
+	}
+}
+
+func TestRebuildReportsABucketWithAGapAsDamaged(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		_, rows := w.uploadOverlapping(a, b)
+		w.killNodes(emptyDisk, a, b, c)
+		w.dropDatabase()
+		w.must(w.bucket.Delete(w.ctx, remote.SegmentKey(rows[0]), remote.MetaKey(rows[0])))
+		w.must(containing(w.applyRecover(recoverOn(a, nil)).Found, "bucket damaged it lacks offsets of 1 partition"))
+	})
+}
+
+func TestSwitchRepairsASegmentThatAnotherOverlaps(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p, rows := w.uploadOverlapping(a, b)
+		w.must(w.bucket.Delete(w.ctx, remote.SegmentKey(rows[1]), remote.MetaKey(rows[1])))
+		w.switchTopic(b.admin(), "t")
+		w.wantValues(p, "v0", "v1", "v2", "v3", "v4")
+	})
+}
+
+// The segment without metadata could be from before a rewrite of the other.
+func TestRebuildPlacesNoOverlapWithOtherRecords(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		_, rows := w.uploadOverlapping(a, b)
+		w.killNodes(emptyDisk, a, b, c)
+		w.dropDatabase()
+		w.must(w.bucket.Delete(w.ctx, remote.MetaKey(rows[0])))
+		content, _ := w.bucket.Bytes(remote.SegmentKey(rows[0]))
+		other := batchOf("xx")
+		batch.Stamp(other, 2, rows[0].Epochs.Last())
+		content = slices.Concat(content[:len(content)-len(other)], other)
+		checked(w.bucket.Put(w.ctx, remote.SegmentKey(rows[0]), remote.BytesBody(content), remote.PutOptions{}))(w)
+		w.equal(w.applyRecover(recoverOn(a, nil)).Unconfirmed, "[t/0, offsets [0,1)]")
 	})
 }

@@ -37,7 +37,7 @@ func (o *Owner) Confirm(ctx context.Context, former local.Outline) (Confirmation
 		return Confirmation{}, err
 	}
 	var lost []plan.Range
-	for _, d := range o.Damage() {
+	for _, d := range o.wholeDamage() { // nothing has checked an overlapping segment
 		lost = append(lost, plan.Range{From: d.From, End: d.End})
 	}
 	shared, ok := plan.FormerReplica{

@@ -24,8 +24,12 @@ type (
 )
 
 // Damage returns the ranges that are known to be unreadable, in offset order. Consumers stop at
-// such a range unless another tier has it. It does not wait for the loop.
+// such a range unless another tier has it. A range leaves out what an overlapping remote segment serves,
+// so it need not match a segment. It does not wait for the loop.
 func (o *Owner) Damage() []Damage { return o.withWALDamage(o.damage.Unreadable(o.latest())) }
+
+// wholeDamage is Damage with all offsets of each damaged segment.
+func (o *Owner) wholeDamage() []Damage { return o.withWALDamage(o.damage.Current(o.latest())) }
 
 // Verify checks segments against the index, starting at an offset, and makes the repairs that lose
 // no records. With deep, it reads every record in both tiers. Damage lists the remaining faults.

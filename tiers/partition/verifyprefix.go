@@ -44,7 +44,7 @@ func (o *Owner) VerifyPrefix(ctx context.Context) error {
 func (o *Owner) repairPrefix(ctx context.Context) error {
 	inPrefix := func(d Damage) bool { return d.Tier == "remote" && d.From < o.id.Seal.Offset }
 	for tried := tiers.NoOffset; ; {
-		damage := o.Damage()
+		damage := o.wholeDamage()
 		i := slices.IndexFunc(damage, inPrefix)
 		if i < 0 {
 			return nil

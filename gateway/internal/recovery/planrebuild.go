@@ -44,6 +44,7 @@ func (s *Survey) PlanRebuild(c Choice, rep *rebuild.Report) (*Plan, error) {
 	s.addCaveats(p, c, rep)
 	s.addLaterLogs(p, c, rep)
 	s.addUnusable(p, rep)
+	p.noteLackingBucket(rep)
 	p.addReport(rep)
 	nodes := replicaNodes(src)
 	if rep.Kept != nil {
@@ -119,6 +120,20 @@ func (s *Survey) incompleteObjectFirst(p *Plan, rep *rebuild.Report) (topics []s
 		}
 	}
 	return slices.Compact(topics)
+}
+
+// noteLackingBucket corrects the finding about a bucket that only the rebuild has found incomplete.
+func (p *Plan) noteLackingBucket(rep *rebuild.Report) {
+	lacking := 0
+	for _, r := range rep.Partitions {
+		if len(r.Gaps) > 0 || slices.ContainsFunc(r.Problems, func(q rebuild.Problem) bool { return q.Loss }) {
+			lacking++
+		}
+	}
+	i := slices.IndexFunc(p.Found, func(f Finding) bool { return f.Store == "bucket" && f.State == "intact" })
+	if i >= 0 && lacking > 0 && rep.Backup == nil {
+		p.Found[i].State, p.Found[i].Detail = "damaged", "it lacks offsets of "+human.Count(lacking, "partition")
+	}
 }
 
 // addUnusable adds the segments whose records are not served, although they leave no gap.

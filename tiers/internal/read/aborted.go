@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/fault"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -25,6 +26,7 @@ import (
 func (rd *Reader) Aborted(ctx context.Context, v *view.View, from, end tiers.Offset) ([]local.AbortedTxn, error) {
 	var found []local.AbortedTxn
 	var last tiers.RemoteSegment
+	var holders [][]byte // the producer snapshots of the segments that hold the range; nil for an unknown one
 	for p := range v.Index.Pieces(from, v.LocalReadStart(), v.Readable()) {
 		last = p.Segment
 		if !p.Segment.HasAborted && p.From >= end {
@@ -33,7 +35,13 @@ func (rd *Reader) Aborted(ctx context.Context, v *view.View, from, end tiers.Off
 		s, err := rd.OpenSegment(ctx, p.Segment)
 		if err != nil {
 			rd.Damage.NoteRemoteRead(rd.Latest, p, err)
-			return nil, err
+			if p.From < end || !fault.InObject(err) {
+				return nil, err
+			}
+			if err := rd.checkOutcomes(holders, end, err); err != nil {
+				return nil, err
+			}
+			return mergeAborted(found), nil
 		}
 		txns, complete, err := abortedIn(s.meta.TxnIndex, from, end)
 		if err != nil {
@@ -43,6 +51,10 @@ func (rd *Reader) Aborted(ctx context.Context, v *view.View, from, end tiers.Off
 		}
 		found = append(found, txns...)
 		if p.From < end {
+			holders = append(holders, nil)
+			if p.End == p.Segment.End { // otherwise the snapshot includes discarded markers
+				holders[len(holders)-1] = s.meta.Producers
+			}
 			startsLater := func(t local.AbortedTxn) bool { return t.First >= end }
 			found = append(found, slices.DeleteFunc(local.AbortedLater(s.meta.Producers), startsLater)...)
 		}
@@ -54,6 +66,33 @@ func (rd *Reader) Aborted(ctx context.Context, v *view.View, from, end tiers.Off
 		return nil, err
 	}
 	return rd.abortedInTail(v, found, from, end)
+}
+
+// undecidedError means that the outcome of a transaction is unknown. The records before it can still be read.
+type undecidedError struct {
+	error
+	from tiers.Offset
+}
+
+func (e undecidedError) Unwrap() error { return e.error }
+
+// checkOutcomes returns nil if the snapshots have the outcome of every transaction that begins below end. The index of
+// a later segment, whose loss is the cause, is then not needed.
+func (rd *Reader) checkOutcomes(snapshots [][]byte, end tiers.Offset, cause error) error {
+	first := end
+	for _, snapshot := range snapshots {
+		producers, err := local.LoadProducers(rd.Place, snapshot, time.Time{})
+		if err != nil || len(snapshot) == 0 {
+			return cause
+		}
+		for _, p := range producers.Undecided() {
+			first = min(first, p.OpenFrom)
+		}
+	}
+	if first < end {
+		return undecidedError{cause, first}
+	}
+	return nil
 }
 
 // checkDecided fails if a transaction that begins below end is open at the end of seg, and a hole follows that may
@@ -72,8 +111,9 @@ func (rd *Reader) checkDecided(ctx context.Context, v *view.View, seg tiers.Remo
 	}
 	for _, p := range producers.Undecided() {
 		if p.OpenFrom < end {
-			return tiers.E(tiers.StorageFailed, "read", rd.Place, "the outcome of the transaction at offset %d is unknown, "+
-				"because the records from offset %d on are missing: see `strandline status`", p.OpenFrom, seg.End)
+			return undecidedError{tiers.E(tiers.StorageFailed, "read", rd.Place, "the outcome of the transaction at offset "+
+				"%d is unknown, because the records from offset %d on are missing: see `strandline status`",
+				p.OpenFrom, seg.End), p.OpenFrom}
 		}
 	}
 	return nil

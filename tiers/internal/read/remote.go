@@ -118,6 +118,9 @@ func (rd *Reader) readPiece(ctx context.Context, v *view.View, r Request, p remo
 		return res, found, nil
 	}
 	res.Aborted, abortsErr = rd.Aborted(ctx, v, r.From, NextAfter(res.Records, min(p.End, end)))
+	if undecided, ok := errors.AsType[undecidedError](abortsErr); ok && r.From < undecided.from && undecided.from < end {
+		return rd.readPiece(ctx, v, r, p, undecided.from)
+	}
 	return res, found, abortsErr
 }
 

@@ -168,23 +168,6 @@ func (p *Pass) admitPart(
 	return cmp.Or(err, errOtherVersion(v)) // the damaged object may have records that the backup lacks
 }
 
-// abortUndecided begins the lost rest of a restored segment with abort markers. The backup can end inside a
-// transaction, and the segment had aborted some.
-func (p *Pass) abortUndecided(ctx context.Context, v *view.View, r *segmentRecords, lost local.Range) error {
-	before, err := p.producersBefore(ctx, v, lost.From)
-	if err != nil {
-		return err
-	}
-	for _, open := range before.Undecided() {
-		if lost.From < lost.To {
-			r.aborted = append(r.aborted, local.AbortedTxn{ProducerID: open.ID, First: open.OpenFrom, Last: lost.From})
-			lost.From++
-		}
-	}
-	r.indexed = true // no batch is left, or the disks have supplied the index
-	return nil
-}
-
 func errOtherVersion(v *view.View) error {
 	return tiers.E(tiers.Conflict, opRestore, v.Place, "the backup's records may differ from the lost ones, because "+
 		"of compaction, an erasure or an election; `strandline import --from-bucket` restores them as a new topic")

@@ -1,7 +1,7 @@
 package repair
 
 // Replicas roll at different offsets, so the uploads of two leaders overlap, and a lookup finds only one of them. If
-// that one is damaged, the other still has some of its records. Reads fall back to it, reports leave those offsets
+// that one is damaged, the other still has some of its records. Fetches fall back to it, reports leave those offsets
 // out, and a repair copies them. The damaged segment keeps its row until all of it is repaired or given up, because
 // its objects may be put back. Copies can differ in a compacted log, where only a checksum proves a repair.
 
@@ -36,7 +36,8 @@ func (p *Pass) overlapping(v *view.View, row tiers.RemoteSegment) (others []Sour
 	return others
 }
 
-// Unreadable is Current without the offsets at either end of a remote segment that an intact one serves in its place.
+// Unreadable is Current without the offsets at either end of a remote segment that another one serves in its place,
+// unless that is reported too.
 func (l *Log) Unreadable(v *view.View) []Damage {
 	out := l.Current(v)
 	var damaged []tiers.SegmentID
@@ -66,7 +67,7 @@ func (l *Log) Unreadable(v *view.View) []Damage {
 			end = d.End
 		}
 		from = max(from, d.From)
-		if from < end { // otherwise it stays reported until its repair
+		if from < end { // a segment that others cover completely stays reported until its repair
 			out[i].From, out[i].End = from, end
 		}
 	}

@@ -61,16 +61,27 @@ func (p *Pass) fillHole(ctx context.Context, v *view.View, h local.Range) error 
 
 // producersBefore returns the producer state of the remote segment that ends at an offset. It is empty without one.
 func (p *Pass) producersBefore(ctx context.Context, v *view.View, at tiers.Offset) (*local.Producers, error) {
-	var snapshot []byte
-	if piece, where := v.Index.Find(at-1, v.Whole()); where == remoteindex.Covered && piece.Segment.End == at {
-		meta, err := p.Cache.Meta(ctx, piece.Segment)
-		if err == nil {
-			snapshot = meta.Producers
-		} else if !fault.InObject(err) {
-			return nil, err
-		}
+	snapshot, err := p.snapshotBefore(ctx, v, at)
+	if err != nil {
+		return nil, err
 	}
 	return local.LoadProducers(v.Place, snapshot, time.Time{})
+}
+
+// snapshotBefore returns the encoded form of producersBefore, or nil.
+func (p *Pass) snapshotBefore(ctx context.Context, v *view.View, at tiers.Offset) ([]byte, error) {
+	piece, where := v.Index.Find(at-1, v.Whole())
+	if where != remoteindex.Covered || piece.Segment.End != at {
+		return nil, nil
+	}
+	meta, err := p.Cache.Meta(ctx, piece.Segment)
+	switch {
+	case err == nil:
+		return meta.Producers, nil
+	case fault.InObject(err):
+		return nil, nil
+	}
+	return nil, err
 }
 
 // giveUp records the loss of some ranges, which may be none, and then stores their empty batches.
@@ -453,8 +464,8 @@ func (p *Pass) repairRemote(ctx context.Context, v *view.View, row tiers.RemoteS
 	if !r.indexed && !p.accept { // its aborted transactions are unknown, so it stays reported for a backup to restore
 		return nil
 	}
-	if lostIndex && row.Size == tiers.StandInSize && len(found.lost) > 0 && found.lost[0].From == row.Base {
-		if err := p.abortUndecided(ctx, v, &r, found.lost[0]); err != nil {
+	if lostIndex && len(found.lost) > 0 && (r.indexed || r.size == 0) {
+		if err := p.restoreAborts(ctx, v, row, &r, found); err != nil {
 			return err
 		}
 	}

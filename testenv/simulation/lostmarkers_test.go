@@ -1,0 +1,115 @@
+package simulation
+
+// Consumers with read_committed get the records before a lost segment, as far as their outcome is known.
+
+import (
+	"maps"
+	"slices"
+	"testing"
+
+	"github.com/strandline-io/strandline/tiers"
+	owner "github.com/strandline-io/strandline/tiers/partition"
+	"github.com/strandline-io/strandline/tiers/remote"
+)
+
+// loseMarkerSegment leaves the segment [0,2), whose second record is aborted in the next one. That is lost, with all
+// disks.
+func (w *world) loseMarkerSegment(a, b, c *machine) (*partition, tiers.RemoteSegment) {
+	p, pr := w.createOn("t", settings{}, a, b), w.patientProducer()
+	w.produce(p, "plain")
+	pr.begin(false, p)
+	w.must(w.awaitLeader(p).Roll(w.ctx))
+	w.eventually("the abort", func() error { return pr.end(false) })
+	w.awaitEqual("the marker", func() any { return w.awaitLeader(p).View().LastStable }, 3)
+	a.upload(p)
+	w.produce(p, "later")
+	a.upload(p)
+	rows := checked(w.database.Load().Segments(w.ctx, p.id(), 1))(w)
+	w.killNodes(emptyDisk, a, b, c)
+	w.must(w.bucket.Delete(w.ctx, remote.SegmentKey(rows[1]), remote.MetaKey(rows[1])))
+	return p, rows[0]
+}
+
+func TestLostMarkerHidesNoEarlierRecord(t *testing.T) {
+	for name, lost := range map[string]struct{ outcome, database bool }{
+		"known outcome": {}, "unknown outcome": {outcome: true}, "no row": {outcome: true, database: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			directed(t, func(w *world, a, b, c *machine) {
+				p, first := w.loseMarkerSegment(a, b, c)
+				if lost.outcome { // metadata that is regenerated from the records lacks it
+					w.must(w.bucket.Delete(w.ctx, remote.MetaKey(first)))
+				}
+				if lost.database {
+					w.dropDatabase()
+				}
+				w.recoverAndStartAll(a)
+				w.awaitLeader(p)
+				w.equal(slices.Sorted(maps.Keys(w.committedKeys("t"))), []tiers.Offset{0, 3})
+				w.passStatus(func(string) bool { return true })
+				w.equal(slices.Sorted(maps.Keys(w.committedKeys("t"))), []tiers.Offset{0, 3})
+			})
+		})
+	}
+}
+
+// The segment [1,6) is lost with its transaction index. Offset 2 survives in [0,3) or on a disk, but not its marker.
+func TestAcceptedLossOfAMarkerKeepsOrAbortsItsTransaction(t *testing.T) {
+	for name, test := range map[string]struct {
+		commits, onDisk bool
+		want            []tiers.Offset
+	}{
+		"aborted":   {want: []tiers.Offset{0, 1, 6}},
+		"committed": {commits: true, want: []tiers.Offset{0, 1, 2, 6}},
+		"unknown":   {onDisk: true, want: []tiers.Offset{0, 1, 6}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			directed(t, func(w *world, a, b, c *machine) {
+				p := w.createOn("t", settings{"min.insync.replicas": "1"}, a, b)
+				first, other := w.patientProducer(), w.patientProducerOf("other")
+				w.produce(p, "v0")
+				w.must(checked(b.broker().Owner("t", 0))(w).Roll(w.ctx))
+				w.produce(p, "v1")
+				first.begin(test.commits, p)
+				if test.onDisk {
+					w.elect(p, b)
+					w.stopNodes(a)
+				} else {
+					w.must(w.awaitLeader(p).Roll(w.ctx))
+				}
+				w.eventually("the end", func() error { return first.end(test.commits) })
+				w.awaitEqual("the marker", func() any { return w.awaitLeader(p).View().LastStable }, 4)
+				if !test.onDisk {
+					w.uploadAll(p, 3)
+					w.elect(p, b)
+				}
+				other.begin(false, p)
+				w.eventually("the abort", func() error { return other.end(false) })
+				w.awaitEqual("the marker", func() any { return w.awaitLeader(p).View().LastStable }, 6)
+				b.upload(p)
+				lost := checked(w.database.Load().Segments(w.ctx, p.id(), 1))(w)[1]
+				w.require(lost.Base == 1 && lost.End == 6, "the segment is %+v", lost)
+				w.produce(p, "v6")
+				b.upload(p)
+				b.evictAll(p)
+				if !test.onDisk {
+					w.killNodes(emptyDisk, a, b, c)
+					w.recoverAndStartAll(a)
+					w.passStatus(func(string) bool { return false })
+				}
+				w.must(w.bucket.Delete(w.ctx, remote.SegmentKey(lost), remote.MetaKey(lost)))
+				w.crashRunning() // they have cached its metadata
+				w.startNodes(a, b, c)
+				w.acceptDamage(p)
+				_, kept := w.keys("t")[2]
+				w.equal(kept, true)
+				w.equal(slices.Sorted(maps.Keys(w.committedKeys("t"))), test.want)
+				res := checked(w.awaitLeader(p).Read(w.ctx, owner.ReadRequest{
+					From: 2, Isolation: owner.ReadCommitted, CurrentEpoch: tiers.NoEpoch, FetchedEpoch: tiers.NoEpoch,
+					MaxBytes: 1 << 20,
+				}))(w)
+				w.equal(len(res.Aborted) == 0, test.commits)
+			})
+		})
+	}
+}
