@@ -12,6 +12,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"maps"
 	"slices"
 
 	"github.com/strandline-io/strandline/gateway/control"
@@ -185,8 +186,8 @@ func (g *regeneration) place(ctx context.Context, seg *tiers.RemoteSegment) (ok 
 	return needed, nil
 }
 
-// extends reports whether seg is an ordinary upload that fills some offsets. Its other batches must be those of the
-// sources, unless they are from another leader epoch, about which the judge decides.
+// extends reports whether seg is an ordinary upload that fills some offsets. Its other batches must be exactly those
+// of the sources, unless they are from another leader epoch, about which the judge decides.
 func (g *regeneration) extends(ctx context.Context, seg tiers.RemoteSegment, sources []*finding) (bool, error) {
 	start, fills := g.topic.Partitions[seg.Partition.Index].LogStart, false
 	for last := range g.batches {
@@ -198,16 +199,16 @@ func (g *regeneration) extends(ctx context.Context, seg tiers.RemoteSegment, sou
 		return false, nil
 	}
 	for _, o := range sources {
-		s, crcs := o.segment, map[tiers.Offset]uint32{}
-		_, err := partition.ScanRecords(ctx, g.bucket, s, func(h batch.Header) { crcs[h.Last()] = h.CRC })
-		if err != nil {
-			return false, err
+		s, own, theirs := o.segment, maps.Clone(g.crcs), map[tiers.Offset]uint32{}
+		_, err := partition.ScanRecords(ctx, g.bucket, s, func(h batch.Header) { theirs[h.Last()] = h.CRC })
+		unshared := func(last tiers.Offset, _ uint32) bool {
+			return last < max(s.Base, seg.Base) || last >= min(s.End, seg.End) ||
+				s.Epochs.EpochFor(last) != seg.Epochs.EpochFor(last)
 		}
-		for last, crc := range g.crcs {
-			shared := s.Base <= last && last < s.End && s.Epochs.EpochFor(last) == seg.Epochs.EpochFor(last)
-			if theirs, ok := crcs[last]; shared && (!ok || theirs != crc) {
-				return false, nil
-			}
+		maps.DeleteFunc(own, unshared)
+		maps.DeleteFunc(theirs, unshared)
+		if err != nil || !maps.Equal(own, theirs) {
+			return false, err
 		}
 	}
 	return true, nil

@@ -20,12 +20,19 @@ import (
 func (f *failingDisks) awayDuring(m *machine, kind fsys.Kind, name string, cause func()) {
 	reached, hold := make(chan fsys.Op, 1), make(chan struct{})
 	f[m.id-1].Load().Add(fsys.Fault{Kinds: kind, Name: name, Reached: reached, Hold: hold})
+	// The clock must not advance during the hold, because a rename holds a mutex, for which nothing waits durably.
+	restore := make(chan func(), 1)
+	go func() {
+		<-reached
+		restore <- renameDataDirectory(m.w, m)
+		close(hold)
+	}()
 	cause()
-	m.w.await("the operation", func() bool { return len(reached) > 0 })
-	restore := renameDataDirectory(m.w, m)
-	close(hold)
+	for deadline := time.Now().Add(patience); len(restore) == 0; m.w.sleep(time.Millisecond) {
+		m.w.require(time.Now().Before(deadline), "the operation was not reached")
+	}
 	m.w.sleep(time.Millisecond)
-	restore()
+	(<-restore)()
 }
 
 // createWithAna returns a partition whose first segment is closed, and has the record to erase.

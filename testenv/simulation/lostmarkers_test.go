@@ -46,6 +46,8 @@ func TestLostMarkerHidesNoEarlierRecord(t *testing.T) {
 				w.recoverAndStartAll(a)
 				w.awaitLeader(p)
 				w.equal(slices.Sorted(maps.Keys(w.committedKeys("t"))), []tiers.Offset{0, 3})
+				damage := w.awaitLeader(p).Damage()
+				w.require(len(damage) == 1 && damage[0].From == 2, "the damage is %+v", damage)
 				w.passStatus(func(string) bool { return true })
 				w.equal(slices.Sorted(maps.Keys(w.committedKeys("t"))), []tiers.Offset{0, 3})
 			})

@@ -25,7 +25,8 @@ type handles struct {
 	freeing   atomic.Int64 // the part of releasing whose files are being closed; see remove
 	closers   turn         // has a token for each of those files
 
-	undeleted []*file // see unlink
+	undeletedMu sync.Mutex // not mu, which a rename holds while the disk stalls
+	undeleted   []*file    // see unlink
 }
 
 // file is a file that is opened when it is needed. Its name may change while it

@@ -24,8 +24,8 @@ func (f *file) unlink(name string) error {
 }
 
 func (c *handles) queueDeletion(f *file) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	c.undeletedMu.Lock()
+	defer c.undeletedMu.Unlock()
 	c.undeleted = append(c.undeleted, f)
 }
 
@@ -33,10 +33,10 @@ func (c *handles) queueDeletion(f *file) {
 // after it.
 func (d *Disk) retryDeletions() {
 	c := &d.files
-	c.mu.Lock()
+	c.undeletedMu.Lock()
 	queued := c.undeleted
 	c.undeleted = nil
-	c.mu.Unlock()
+	c.undeletedMu.Unlock()
 	for _, f := range queued {
 		if !d.isInPlace() || removeIfThere(f.fs, f.path()) != nil || !d.isInPlace() {
 			c.queueDeletion(f)

@@ -193,7 +193,7 @@ func TestLookupsByTimeFindAMarkerInEitherTier(t *testing.T) {
 	d.end()
 }
 
-// A read of committed records also needs the outcomes in later segments.
+// A read of committed records looks for outcomes in later segments, but its own segment has recorded them too.
 func TestFailedLookupOfAbortsIsNoDamageOfTheSegmentThatIsRead(t *testing.T) {
 	w, txn := newWorld(t), Transaction{ProducerID: 9, Serial: 1}
 	d := w.drive()
@@ -208,8 +208,8 @@ func TestFailedLookupOfAbortsIsNoDamageOfTheSegmentThatIsRead(t *testing.T) {
 	w.discard(t, remote.MetaKey(w.rowAt(t, 1)))
 	request := readAt(0)
 	request.Isolation = ReadCommitted
-	if _, err := d.Read(t.Context(), request); err == nil {
-		t.Error("the read succeeded without the outcome of its transaction")
+	if res, err := d.Read(t.Context(), request); err != nil || len(res.Aborted) != 1 {
+		t.Errorf("the aborted transactions are %v: %v", res.Aborted, err)
 	}
 	if found := d.Damage(); len(found) != 1 || found[0].From != 1 {
 		t.Errorf("got %+v, want only the segment with the marker", found)
