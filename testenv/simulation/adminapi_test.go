@@ -61,7 +61,7 @@ func TestAdminAPIOnAnyNode(t *testing.T) {
 			w.equal(checked(api.ProduceTo(ctx, "t", index, admin.Record{}))(w)[0].Offset, 0)
 		}
 
-		w.switchTopic(api, "t")
+		w.switchTopic(api)
 		logEnd := func() any { return checked(api.SwitchStatus(ctx, "t"))(w).Partitions[1].LogEnd }
 		w.awaitEqual("the log end", logEnd, 1)
 

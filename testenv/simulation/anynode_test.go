@@ -65,10 +65,10 @@ func (a *application) pipeline(batches [][]batch.Record) {
 }
 
 // switchTopic switches a topic to object-first, and waits until the switch is done.
-func (w *world) switchTopic(api *admin.Client, topic string) {
-	checked(api.Switch(w.ctx, topic, admin.Switch{Action: admin.SwitchStart}))(w)
+func (w *world) switchTopic(api *admin.Client) {
+	checked(api.Switch(w.ctx, "t", admin.Switch{Action: admin.SwitchStart}))(w)
 	w.retry("the switch", func() error {
-		status, err := api.SwitchStatus(w.ctx, topic)
+		status, err := api.SwitchStatus(w.ctx, "t")
 		if err == nil && !status.Done {
 			err = fmt.Errorf("the status is %+v", status)
 		}
@@ -80,7 +80,7 @@ func TestAnyNodeServesObjectFirst(t *testing.T) {
 	threeNodes(t, nil, func(w *world, a, b, c *machine) {
 		p, values := w.createOn("t", nil, a, b), numbered("v", 400)
 		w.writeValues(p, values[:100]...)
-		w.switchTopic(c.admin(), "t")
+		w.switchTopic(c.admin())
 		consumer := w.connect(p).through(c)
 		consumer.maxWait = 30 * time.Second
 		var got []string

@@ -67,7 +67,7 @@ func TestEraseEndsOnASwitchedLogWithADiscardedRemoteTail(t *testing.T) {
 		w.failOver(p, a, b)
 		w.startNodes(b)
 		w.awaitInSync(p, a, b)
-		w.switchTopic(c.admin(), "t")
+		w.switchTopic(c.admin())
 		r := w.awaitReceipt(eraseAna(w, c), admin.EraseReceipt.Ended)
 		w.equal(r.State, admin.EraseComplete)
 		w.wantNowhere(`"ana"`)

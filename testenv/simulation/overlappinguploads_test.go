@@ -108,7 +108,7 @@ func TestSwitchRepairsASegmentThatAnotherOverlaps(t *testing.T) {
 	directed(t, func(w *world, a, b, _ *machine) {
 		p, rows := w.uploadOverlapping(a, b)
 		w.must(w.bucket.Delete(w.ctx, remote.SegmentKey(rows[1]), remote.MetaKey(rows[1])))
-		w.switchTopic(b.admin(), "t")
+		w.switchTopic(b.admin())
 		w.wantValues(p, "v0", "v1", "v2", "v3", "v4")
 	})
 }
