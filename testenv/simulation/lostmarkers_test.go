@@ -12,9 +12,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// loseMarkerSegment leaves the segment [0,2), whose second record is aborted in the next one. That is lost, with all
-// disks.
-func (w *world) loseMarkerSegment(a, b, c *machine) (*partition, tiers.RemoteSegment) {
+// uploadALateMarker leaves three segments, and no disk. The second has only the marker that aborts offset 1.
+func (w *world) uploadALateMarker(a, b, c *machine) (*partition, []tiers.RemoteSegment) {
 	p, pr := w.createOn("t", settings{}, a, b), w.patientProducer()
 	w.produce(p, "plain")
 	pr.begin(false, p)
@@ -26,8 +25,7 @@ func (w *world) loseMarkerSegment(a, b, c *machine) (*partition, tiers.RemoteSeg
 	a.upload(p)
 	rows := checked(w.database.Load().Segments(w.ctx, p.id(), 1))(w)
 	w.killNodes(emptyDisk, a, b, c)
-	w.must(w.bucket.Delete(w.ctx, remote.SegmentKey(rows[1]), remote.MetaKey(rows[1])))
-	return p, rows[0]
+	return p, rows
 }
 
 func TestLostMarkerHidesNoEarlierRecord(t *testing.T) {
@@ -36,10 +34,14 @@ func TestLostMarkerHidesNoEarlierRecord(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			directed(t, func(w *world, a, b, c *machine) {
-				p, first := w.loseMarkerSegment(a, b, c)
+				p, rows := w.uploadALateMarker(a, b, c)
 				if lost.outcome { // metadata that is regenerated from the records lacks it
-					w.must(w.bucket.Delete(w.ctx, remote.MetaKey(first)))
+					w.must(w.bucket.Delete(w.ctx, remote.MetaKey(rows[0])))
+					w.recoverAndStartAll(a)
+					w.passStatus(func(string) bool { return false })
+					w.killNodes(emptyDisk, a, b, c)
 				}
+				w.must(w.bucket.Delete(w.ctx, remote.SegmentKey(rows[1]), remote.MetaKey(rows[1])))
 				if lost.database {
 					w.dropDatabase()
 				}
