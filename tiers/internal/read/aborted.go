@@ -96,7 +96,7 @@ func (rd *Reader) checkOutcomes(snapshots [][]byte, end tiers.Offset, cause erro
 }
 
 // checkDecided fails if a transaction that begins below end is open at the end of seg, and a hole follows that may
-// have its marker. Only a segment that a recovery has made from the WAL can lack such an outcome.
+// have its marker. Only a segment that a recovery or a repair has made can lack such an outcome.
 func (rd *Reader) checkDecided(ctx context.Context, v *view.View, seg tiers.RemoteSegment, end tiers.Offset) error {
 	if seg.End == 0 || !slices.ContainsFunc(v.Holes(), func(h local.Range) bool { return h.From == seg.End }) {
 		return nil

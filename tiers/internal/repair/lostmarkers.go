@@ -6,10 +6,12 @@ package repair
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"time"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/plan"
@@ -28,6 +30,12 @@ func (p *Pass) restoreAborts(
 			before := tiers.RemoteSegment{End: lost.From, Epochs: plan.SegmentLineage(v.Lineage, lost.From-1, lost.From)}
 			snapshot = producersOnDisks(ctx, append([]Source{Disk(v)}, p.Replicas...), before)
 		}
+		if snapshot == nil { // that does not show that no transaction is open
+			snapshot, err = r.replayedUpTo(ctx, lost.From)
+		}
+		if err != nil {
+			return err
+		}
 		producers, err := local.LoadProducers(v.Place, snapshot, time.Time{})
 		if err != nil {
 			return err
@@ -37,6 +45,22 @@ func (p *Pass) restoreAborts(
 	}
 	r.indexed = true // no batch is left, or the other copies have supplied the index
 	return nil
+}
+
+// replayedUpTo returns the producer snapshot that the batches of r show at an offset.
+func (r segmentRecords) replayedUpTo(ctx context.Context, end tiers.Offset) ([]byte, error) {
+	empty, _ := local.LoadProducers("", nil, time.Time{}) // an empty state cannot fail
+	t := &replay{Producers: empty, decoder: batch.NewDecoder(0), next: r.offsets.From}
+	_, err := r.salvage(ctx, func(b []byte) error {
+		if t.next >= end {
+			return errReplayed
+		}
+		return t.add(b)
+	})
+	if err != nil && !errors.Is(err, errReplayed) {
+		return nil, err
+	}
+	return t.Snapshot(), nil
 }
 
 // abortsIn adds to the known aborts those that belong in a lost range. A transaction with a recorded abort gets its
