@@ -96,10 +96,7 @@ func (n *Node) openTakeOver(ctx context.Context) error {
 		return err
 	}
 	n.startTask(ctx, "stop checking the bucket after the take-over", func(ctx context.Context) {
-		n.takeOver.Run(ctx)
-		if ctx.Err() == nil { // every partition has had a leader
-			n.outdatedWAL.Store(false)
-		}
+		n.takeOver.Run(ctx, func() { n.outdatedWAL.Store(false) }) // every partition has then had a leader
 	})
 	return nil
 }

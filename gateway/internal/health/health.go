@@ -251,6 +251,9 @@ func Combine(found, shared []client.Condition) []client.Condition {
 			out = append(out, summary)
 		}
 	}
+	if slices.ContainsFunc(out, func(c client.Condition) bool { return c.Code == RecordsUnreadable }) {
+		out = slices.DeleteFunc(out, func(c client.Condition) bool { return strings.HasPrefix(c.Cause, endingCheck) })
+	}
 	kinds := Kinds()
 	slices.SortStableFunc(out, func(a, b client.Condition) int {
 		// "error" sorts before "warning".

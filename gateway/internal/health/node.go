@@ -43,6 +43,9 @@ type Node struct {
 type Progress struct {
 	Checked, Total int
 	Err            error // the latest failure, which is retried
+	// Ending means that every partition has been checked once. Those that lacked records are checked again as soon as
+	// they lack none, because only then can their leaders upload everything.
+	Ending bool
 }
 
 // Database is the result of a test of the control database of a cluster.
@@ -228,6 +231,9 @@ func (n Node) judgeBucket(l *list) {
 	}
 }
 
+// endingCheck begins the cause of a check that unreadable records keep from ending. Combine shows those in its place.
+const endingCheck = "no records are missing, but the check after a recovery or take-over has yet to confirm that"
+
 func (n Node) judgeTakeOver(l *list) {
 	p := n.TakeOver
 	if p == nil {
@@ -235,6 +241,9 @@ func (n Node) judgeTakeOver(l *list) {
 	}
 	cause := fmt.Sprintf("the bucket may lack records after a recovery or take-over; checked so far: %d of %s",
 		p.Checked, human.Count(p.Total, "partition"))
+	if p.Ending {
+		cause = endingCheck
+	}
 	if p.Err != nil {
 		l.add(PartitionsUnchecked, cause+"; the node retries after this failure: "+p.Err.Error(),
 			recheck("keep all disks, and remove the cause of that failure"))

@@ -41,7 +41,7 @@ const (
 	pageTimeout = 10 * time.Minute
 	// parallelChecks bounds the partitions that are verified at once.
 	parallelChecks = 8
-	// lossCheckEvery is how often a leader is asked whether it still has a loss.
+	// lossCheckEvery is how often a leader is asked whether it still has a loss, while the status shows any.
 	lossCheckEvery = time.Minute
 )
 
@@ -97,6 +97,7 @@ type TakeOver struct {
 	open       map[tiers.TopicPartition]finding
 	othersOpen bool  // the policies and the trash are not checked yet
 	failure    error // the latest, until a round has none
+	unfinished bool
 	// committed has the offsets from before this node's start, until it has compared them with their log.
 	committed map[tiers.PartitionID][]control.OffsetCommit
 }
@@ -123,26 +124,27 @@ func OpenTakeOver(
 	for _, tp := range broker.PartitionsOf(b.Catalog().Topics()...) {
 		t.open[tp] = finding{}
 	}
-	t.marked, t.othersOpen, t.total = true, true, len(t.open)
+	t.marked, t.unfinished, t.othersOpen, t.total = true, true, true, len(t.open)
 	return t
 }
 
 // Marked reports whether this node has started with a take-over that had not ended.
 func (t *TakeOver) Marked() bool { return t.marked }
 
-// Progress returns nil unless something is still to be checked.
+// Progress returns nil unless a take-over is unfinished.
 func (t *TakeOver) Progress() *health.Progress {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if !t.unfinished {
+		return nil
+	}
 	p := health.Progress{Checked: t.total, Total: t.total, Err: t.failure}
 	for tp, f := range t.open {
 		if !t.current(tp, f) {
 			p.Checked--
 		}
 	}
-	if p.Checked == p.Total && !t.othersOpen {
-		return nil
-	}
+	p.Ending = p.Checked == p.Total && !t.othersOpen
 	return &p
 }
 
@@ -161,8 +163,9 @@ func (t *TakeOver) current(tp tiers.TopicPartition, f finding) bool {
 	return f.unreadable > 0 && f.epoch == epoch
 }
 
-// Run checks until nothing is left to check and no records are missing, or ctx ends.
-func (t *TakeOver) Run(ctx context.Context) {
+// Run checks until nothing is left to check and no records are missing, or ctx ends. In the first case it calls
+// finished, before the status can pass.
+func (t *TakeOver) Run(ctx context.Context, finished func()) {
 	t.log.Info("checking all uploaded segments, after a recovery or a take-over")
 	var rewinding sync.WaitGroup
 	defer rewinding.Wait()
@@ -189,6 +192,10 @@ func (t *TakeOver) Run(ctx context.Context) {
 			if !reported {
 				t.log.Info("finished the take-over; the bucket has every uploaded segment")
 			}
+			finished()
+			t.mu.Lock()
+			t.unfinished = false
+			t.mu.Unlock()
 			return
 		case !reported:
 			t.log.Error("finished the take-over with missing records; `strandline status` lists them", "ranges", unreadable)
@@ -231,9 +238,10 @@ func (t *TakeOver) round(ctx context.Context) (unreadable int, err error) {
 			return err
 		})
 	}
+	lossShown := t.lossShown()
 	for tp, f := range open {
 		g.Go(func() error {
-			f, err := t.check(ctx, tp, f)
+			f, err := t.check(ctx, tp, f, lossShown)
 			t.mu.Lock()
 			defer t.mu.Unlock()
 			switch {
@@ -257,14 +265,21 @@ func (t *TakeOver) round(ctx context.Context) (unreadable int, err error) {
 	return unreadable, err
 }
 
+// lossShown reports whether this node knows of unreadable records on any node, without I/O.
+func (t *TakeOver) lossShown() bool {
+	m := t.broker.Cluster()
+	return len(t.broker.RepairableDamage()) > 0 || m != nil && slices.ContainsFunc(m.State().Nodes,
+		func(n cluster.Node) bool { return n.Status == cluster.Online && n.Health.Unreadable > 0 })
+}
+
 // check brings the last finding of a partition up to date.
-func (t *TakeOver) check(ctx context.Context, tp tiers.TopicPartition, last finding) (finding, error) {
+func (t *TakeOver) check(ctx context.Context, tp tiers.TopicPartition, last finding, lossShown bool) (finding, error) {
 	epoch, exists := t.epoch(tp)
 	if !exists {
 		return finding{}, nil
 	}
 	if t.current(tp, last) {
-		if time.Since(last.at) < lossCheckEvery {
+		if lossShown && time.Since(last.at) < lossCheckEvery {
 			return last, nil
 		}
 		// A page beyond the log only counts the ranges. If none is left, the leader may also have forgotten them.
