@@ -127,13 +127,17 @@ func (v *View) Serves(id tiers.SegmentID) bool {
 	return ok && v.ServesRow(row)
 }
 
-// ServesRow is Serves for a row of the index.
+// ServesRow is Serves for a row of the index. Lookups choose a segment for each leader epoch, so one can serve only its
+// middle, between the uploads of two other leaders.
 func (v *View) ServesRow(row tiers.RemoteSegment) bool {
 	truth := v.Readable()
 	from, end := remoteindex.SafeRange(row, truth)
-	first, _ := v.Index.Find(from, truth)
-	last, _ := v.Index.Find(end-1, truth)
-	return first.Segment.ID == row.ID || last.Segment.ID == row.ID
+	serves := func(o tiers.Offset) bool {
+		p, _ := v.Index.Find(o, truth)
+		return p.Segment.ID == row.ID
+	}
+	return serves(from) || serves(end-1) ||
+		slices.ContainsFunc(row.Epochs, func(e tiers.EpochStart) bool { return serves(e.Start) })
 }
 
 // Holes returns the offsets below the local log that neither a remote segment nor the WAL holds.
