@@ -77,9 +77,16 @@ func (g *regeneration) regenerate(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	overlapping, err := g.overlappingProducers(ctx)
+	if err != nil {
+		return err
+	}
 	seg.Size, g.batches, g.crcs = f.bare, map[tiers.Offset]batchSize{}, map[tiers.Offset]uint32{}
 	m, err := partition.ReplayRecords(ctx, g.bucket, seg, producers, func(h batch.Header) {
 		g.batches[h.Last()], g.crcs[h.Last()] = batchSize{int64(h.Count), h.Size()}, h.CRC
+		if known := overlapping[logPosition{h.Next(), h.LeaderEpoch}]; known != nil {
+			*producers = *known
+		}
 	})
 	if err != nil || m.Segment.End <= g.topic.Partitions[seg.Partition.Index].LogStart {
 		return err
@@ -109,6 +116,31 @@ func (g *regeneration) regenerate(ctx context.Context) error {
 	m.Segment.State, m.Segment.MetaSize = tiers.CopyFinished, int64(len(encoded))
 	f.segment, f.valid, f.corrupt, f.problem, f.lineage, f.name = m.Segment, true, false, "", m.Lineage, m.TopicName
 	return nil
+}
+
+// logPosition is the end of a batch in one history.
+type logPosition struct {
+	end   tiers.Offset
+	epoch tiers.LeaderEpoch
+}
+
+// overlappingProducers returns the producer state at the end of each segment that holds the target's first offset. It
+// has what a replay of the target cannot find: earlier producers, and the outcomes whose markers were never uploaded.
+func (g *regeneration) overlappingProducers(ctx context.Context) (map[logPosition]*local.Producers, error) {
+	states, base := map[logPosition]*local.Producers{}, g.target.segment.Base
+	for _, o := range g.others {
+		if !o.valid || o.segment.Base > base || o.segment.End <= base {
+			continue
+		}
+		producers, err := g.producersAfter(ctx, g.topic.Name, &o.segment)
+		if err != nil {
+			return nil, err
+		}
+		if producers.Len() > 0 {
+			states[logPosition{o.segment.End, o.segment.Epochs.Last()}] = producers
+		}
+	}
+	return states, nil
 }
 
 // withRegenerated adds the regenerated metadata to the bucket of a Reading, which may not store it.

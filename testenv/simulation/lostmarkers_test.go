@@ -117,3 +117,36 @@ func TestAcceptedLossOfAMarkerKeepsOrAbortsItsTransaction(t *testing.T) {
 		})
 	}
 }
+
+// The metadata of [0,2) has the outcome of the transaction at offset 1. The segment [2,6) is lost with its marker, and a
+// replica's disk supplies offset 2 and a producer snapshot without that outcome.
+func TestAcceptedLossKeepsAnOutcomeThatAnEarlierSegmentRecords(t *testing.T) {
+	for commits, want := range map[bool][]tiers.Offset{true: {0, 1, 2, 6}, false: {0, 2, 6}} {
+		directed(t, func(w *world, a, b, c *machine) {
+			p := w.createOn("t", settings{"min.insync.replicas": "1"}, a, b)
+			first, other := w.patientProducer(), w.patientProducerOf("other")
+			w.produce(p, "v0")
+			first.begin(commits, p)
+			w.must(checked(b.broker().Owner("t", 0))(w).Roll(w.ctx))
+			w.produce(p, "v2")
+			w.elect(p, b)
+			w.stopNodes(a)
+			w.eventually("the end", func() error { return first.end(commits) })
+			w.awaitEqual("the marker", func() any { return w.awaitLeader(p).View().LastStable }, 4)
+			other.begin(false, p)
+			w.eventually("the abort", func() error { return other.end(false) })
+			w.awaitEqual("the marker", func() any { return w.awaitLeader(p).View().LastStable }, 6)
+			b.upload(p)
+			lost := checked(w.database.Load().Segments(w.ctx, p.id(), 1))(w)[1]
+			w.require(lost.Base == 2 && lost.End == 6, "the segment is %+v", lost)
+			w.produce(p, "v6")
+			b.upload(p)
+			b.evictAll(p)
+			w.must(w.bucket.Delete(w.ctx, remote.SegmentKey(lost), remote.MetaKey(lost)))
+			w.crashRunning() // they have cached its metadata
+			w.startNodes(a, b, c)
+			w.acceptDamage(p)
+			w.equal(slices.Sorted(maps.Keys(w.committedKeys("t"))), want)
+		})
+	}
+}

@@ -94,6 +94,36 @@ func TestRebuildRegeneratesTheMetadataOfAnOverlappingSegment(t *testing.T) {
 	}
 }
 
+// The transaction has offsets 0 and 2. Its marker is lost with the disks, so only the metadata of [0,3) has its outcome.
+func TestRegeneratedMetadataKeepsTheOutcomesOfAnOverlappingSegment(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p, pr := w.createOn("t", settings{}, a, b), w.patientProducer()
+		roll := func(m *machine) { w.must(checked(m.broker().Owner("t", 0))(w).Roll(w.ctx)) }
+		upload := func() error { return w.awaitLeader(p).CopyAll(w.ctx) }
+		pr.begin(true, p)
+		roll(b)
+		w.produce(p, "v1")
+		w.must(pr.write(p, pr.l.all[len(pr.l.all)-1]))
+		roll(a)
+		w.produce(p, "v3", "v4")
+		roll(b)
+		w.eventually("the commit", func() error { return pr.end(true) })
+		w.awaitEqual("the marker", func() any { return w.awaitLeader(p).View().LastStable }, 6)
+		w.retry("the first upload", upload)
+		w.elect(p, b)
+		w.retry("the second upload", upload)
+		rows := checked(w.database.Load().Segments(w.ctx, p.id(), 1))(w)
+		w.require(len(rows) == 2 && rows[1].Base == 1 && rows[1].End == 5, "the segments are %+v", rows)
+		w.killNodes(emptyDisk, a, b, c)
+		w.dropDatabase()
+		w.must(w.bucket.Delete(w.ctx, remote.MetaKey(rows[1])))
+		w.recoverAndStartAll(a)
+		w.passStatus(func(string) bool { return false })
+		w.awaitEqual("the restored marker", func() any { return w.awaitLeader(p).View().LastStable }, 6)
+		w.equal(slices.Sorted(maps.Keys(w.committedKeys("t"))), []tiers.Offset{0, 1, 2, 3, 4})
+	})
+}
+
 func TestRebuildReportsABucketWithAGapAsDamaged(t *testing.T) {
 	directed(t, func(w *world, a, b, c *machine) {
 		_, rows := w.uploadOverlapping(a, b)

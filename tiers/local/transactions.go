@@ -230,6 +230,16 @@ func (p *Producers) Decide(outcomes []Outcome) {
 	}
 }
 
+// Outcomes returns the recorded outcomes of the open transactions.
+func (p *Producers) Outcomes() (out []Outcome) {
+	for _, s := range p.Open() {
+		if s.Decided {
+			out = append(out, Outcome{s.ID, s.Committed, p.byID[s.ID].outcome.marker})
+		}
+	}
+	return out
+}
+
 // Undecided returns the producers with an open transaction whose outcome is unknown.
 func (p *Producers) Undecided() []ProducerState {
 	return slices.DeleteFunc(p.Open(), func(s ProducerState) bool { return s.Decided })

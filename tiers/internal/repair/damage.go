@@ -5,8 +5,9 @@
 // upload, verify, the daily sweep or the check before an eviction finds it, and stays reported
 // across restarts.
 //
-//   - Consumers get an error there, unless the other tier or an overlapping remote segment has an
-//     intact copy. Other offsets remain readable, and appends and later uploads continue.
+//   - Consumers get an error there, unless the other tier has an intact copy, or an overlapping
+//     remote segment does in a log that is not compacted. Other offsets remain readable, and appends
+//     and later uploads continue.
 //   - The intact batches of a corrupt local segment are still uploaded. Local retention then keeps
 //     the file as BASE.log.damaged.
 //   - Compaction stops at a gap in the remote segments, and at a corrupt local segment that is not

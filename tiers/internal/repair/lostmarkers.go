@@ -1,7 +1,7 @@
 package repair
 
-// A segment that has lost its transaction index gets a new one from the copies of its records. Those have no entry for
-// a transaction whose marker is in none of them, so consumers would take its records for committed ones.
+// A segment that has lost its transaction index gets a new one from the indexes of its other copies. They have no entry
+// for a transaction whose marker is in no copy, so consumers would take its records for committed ones.
 
 import (
 	"cmp"
@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/internal/view"
@@ -22,45 +23,71 @@ func (p *Pass) restoreAborts(
 	ctx context.Context, v *view.View, row tiers.RemoteSegment, r *segmentRecords, found salvaged,
 ) error {
 	for _, lost := range found.lost {
-		snapshot, err := p.snapshotBefore(ctx, v.Without(row.ID), lost.From)
-		if err != nil {
-			return err
-		}
-		if snapshot == nil && lost.From > v.LogStart {
-			before := tiers.RemoteSegment{End: lost.From, Epochs: plan.SegmentLineage(v.Lineage, lost.From-1, lost.From)}
-			snapshot = producersOnDisks(ctx, append([]Source{Disk(v)}, p.Replicas...), before)
-		}
-		if snapshot == nil { // that does not show that no transaction is open
-			snapshot, err = r.replayedUpTo(ctx, lost.From)
-		}
-		if err != nil {
-			return err
-		}
-		producers, err := local.LoadProducers(v.Place, snapshot, time.Time{})
+		producers, err := p.producersAtLoss(ctx, v.Without(row.ID), *r, lost.From)
 		if err != nil {
 			return err
 		}
 		known := slices.Concat(r.aborted, found.aborted)
-		r.aborted = abortsIn(lost, producers.Undecided(), local.AbortedLater(snapshot), known)
+		r.aborted = abortsIn(lost, producers.Undecided(), local.AbortedLater(producers.Snapshot()), known)
 	}
 	r.indexed = true // no batch is left, or the other copies have supplied the index
 	return nil
 }
 
-// replayedUpTo returns the producer snapshot that the batches of r show at an offset.
-func (r segmentRecords) replayedUpTo(ctx context.Context, end tiers.Offset) ([]byte, error) {
-	empty, _ := local.LoadProducers("", nil, time.Time{}) // an empty state cannot fail
-	t := &replay{Producers: empty, decoder: batch.NewDecoder(0), next: r.offsets.From}
+// producersAtLoss returns the producer state at an offset of r, with the outcomes that the segments of v have recorded.
+func (p *Pass) producersAtLoss(
+	ctx context.Context, v *view.View, r segmentRecords, at tiers.Offset,
+) (*local.Producers, error) {
+	snapshot, err := p.snapshotBefore(ctx, v, at)
+	if err != nil {
+		return nil, err
+	}
+	if snapshot != nil {
+		return local.LoadProducers(v.Place, snapshot, time.Time{})
+	}
+	from := r.offsets.From
+	if piece, where := v.Index.Find(from-1, v.Whole()); where == remoteindex.Covered && piece.End <= at {
+		from = piece.End // it can overlap r
+	}
+	earlier, err := p.producersBefore(ctx, v, from)
+	if err != nil {
+		return nil, err
+	}
+	if earlier.Len() == 0 { // its snapshot may be lost
+		from = r.offsets.From
+	}
+	if at > v.LogStart {
+		before := tiers.RemoteSegment{End: at, Epochs: plan.SegmentLineage(v.Lineage, at-1, at)}
+		snapshot = producersOnDisks(ctx, append([]Source{Disk(v)}, p.Replicas...), before)
+	}
+	if snapshot == nil { // that does not show that no transaction is open
+		return r.replay(ctx, earlier, local.Range{From: from, To: at})
+	}
+	producers, err := local.LoadProducers(v.Place, snapshot, time.Time{})
+	if err == nil {
+		producers.Decide(slices.DeleteFunc(earlier.Outcomes(), func(o local.Outcome) bool { return o.Marker < at }))
+	}
+	return producers, err
+}
+
+// replay returns the producer state after some offsets of r, given the state before them.
+func (r segmentRecords) replay(
+	ctx context.Context, before *local.Producers, offsets local.Range,
+) (*local.Producers, error) {
+	t := &replay{Producers: before, decoder: batch.NewDecoder(0), next: offsets.From}
 	_, err := r.salvage(ctx, func(b []byte) error {
-		if t.next >= end {
+		switch h, _ := batch.Parse(b); {
+		case t.next >= offsets.To:
 			return errReplayed
+		case h.Next() <= offsets.From:
+			return nil
 		}
 		return t.add(b)
 	})
 	if err != nil && !errors.Is(err, errReplayed) {
 		return nil, err
 	}
-	return t.Snapshot(), nil
+	return t.Producers, nil
 }
 
 // abortsIn adds to the known aborts those that belong in a lost range. A transaction with a recorded abort gets its
