@@ -43,8 +43,8 @@ type Node struct {
 type Progress struct {
 	Checked, Total int
 	Err            error // the latest failure, which is retried
-	// Ending means that every partition has been checked once. Those that lacked records are checked again as soon as
-	// they lack none, because only then can their leaders upload everything.
+	// Ending means that every partition has been checked once. Those that lacked records are checked again once their
+	// losses are repaired or accepted, because only then can their leaders upload everything.
 	Ending bool
 }
 
@@ -231,8 +231,8 @@ func (n Node) judgeBucket(l *list) {
 	}
 }
 
-// endingCheck begins the cause of a check that unreadable records keep from ending. Combine shows those in its place.
-const endingCheck = "no records are missing, but the check after a recovery or take-over has yet to confirm that"
+// endingCheck begins the cause while Progress.Ending is set. Combine omits that condition while records are unreadable.
+const endingCheck = "the check after a recovery or take-over has yet to confirm that no records are missing"
 
 func (n Node) judgeTakeOver(l *list) {
 	p := n.TakeOver

@@ -97,7 +97,7 @@ type TakeOver struct {
 	open       map[tiers.TopicPartition]finding
 	othersOpen bool  // the policies and the trash are not checked yet
 	failure    error // the latest, until a round has none
-	unfinished bool
+	unfinished bool  // from a marked start until Run has recorded the end
 	// committed has the offsets from before this node's start, until it has compared them with their log.
 	committed map[tiers.PartitionID][]control.OffsetCommit
 }
@@ -131,7 +131,7 @@ func OpenTakeOver(
 // Marked reports whether this node has started with a take-over that had not ended.
 func (t *TakeOver) Marked() bool { return t.marked }
 
-// Progress returns nil unless a take-over is unfinished.
+// Progress returns how far the take-over has come, or nil if there is none or it has ended.
 func (t *TakeOver) Progress() *health.Progress {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -177,6 +177,12 @@ func (t *TakeOver) Run(ctx context.Context, finished func()) {
 	for {
 		began := time.Now()
 		unreadable, err := t.round(ctx)
+		if err == nil && unreadable == 0 {
+			err = t.finish(ctx)
+		}
+		t.mu.Lock()
+		t.failure = err
+		t.mu.Unlock()
 		switch {
 		case ctx.Err() != nil:
 			return
@@ -186,9 +192,6 @@ func (t *TakeOver) Run(ctx context.Context, finished func()) {
 				t.log.Warn("checking the bucket after the take-over failed and will be retried", "err", err)
 			}
 		case unreadable == 0:
-			if err := t.finish(ctx); err != nil {
-				t.log.Warn("failed to record the end of the take-over; the next start repeats the check", "err", err)
-			}
 			if !reported {
 				t.log.Info("finished the take-over; the bucket has every uploaded segment")
 			}
@@ -258,7 +261,6 @@ func (t *TakeOver) round(ctx context.Context) (unreadable int, err error) {
 	err = g.Wait()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.failure = err
 	for _, f := range t.open {
 		unreadable += f.unreadable
 	}
@@ -284,6 +286,9 @@ func (t *TakeOver) check(ctx context.Context, tp tiers.TopicPartition, last find
 		}
 		// A page beyond the log only counts the ranges. If none is left, the leader may also have forgotten them.
 		known, err := t.verifyFrom(ctx, tp, math.MaxInt64)
+		if err != nil && !lossShown { // nothing else explains why the check lasts
+			return last, err
+		}
 		if ended := err == nil && known == 0; !ended {
 			last.at = time.Now()
 			return last, nil
@@ -323,7 +328,7 @@ func (t *TakeOver) verifyPage(ctx context.Context, p page) (page, error) {
 	verified, err := o.Verify(checking, p.From, false)
 	p.From, p.Unreadable = verified.Next, len(o.Damage())
 	err = cmp.Or(err, o.View().Err) // an owner that an election has replaced lists no damage
-	if err != nil || p.From != tiers.NoOffset {
+	if err != nil || p.From != tiers.NoOffset || counting && p.Unreadable == 0 { // a full verification follows that count
 		return p, err
 	}
 	if p.Unreadable == 0 {
