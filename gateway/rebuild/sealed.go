@@ -189,7 +189,8 @@ func (r *run) saveWAL(ctx context.Context, claim *control.Claim) error {
 			return err
 		}
 		if kept > 0 {
-			r.report.Note("duplicated %s that may hold missing records; `strandline sweep --all` deletes the duplicates",
+			r.report.Note("duplicated %s that may hold missing records; after a day, "+
+				"`strandline sweep --all` deletes the duplicates",
 				human.Count(kept, "WAL object"))
 		}
 	}
