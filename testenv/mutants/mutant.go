@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// defaultLimit is the test timeout of a mutant without a limit header.
-const defaultLimit = 30 * time.Second
+// defaultLimit is the test timeout of a mutant without a limit header. Some simulations take 30 s on a busy machine.
+const defaultLimit = 2 * time.Minute
 
 // Mutant is one broken rule, and the tests that must notice.
 type Mutant struct {

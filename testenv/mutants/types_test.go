@@ -19,9 +19,9 @@ import (
 	"testing"
 )
 
-// TestMutantsCompile type-checks the files that each mutant changes. CI builds only a few mutants per run, so one that
+// TestMutatedFilesCompile type-checks the files that each mutant changes. CI builds only a few mutants per run, so one that
 // the code has outgrown would otherwise fail an unrelated change.
-func TestMutantsCompile(t *testing.T) {
+func TestMutatedFilesCompile(t *testing.T) {
 	r := runner(t)
 	c := newChecker(t, r.Root)
 	for _, m := range load(t) {
