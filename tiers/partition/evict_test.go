@@ -280,9 +280,7 @@ func TestOpenVerifiesTheCopy(t *testing.T) {
 		d.end()
 		w.discard(t, remote.SegmentKey(w.rowAt(t, 0)))
 		w.crash(old)
-		if _, err := Open(t.Context(), w.id, w.config, w.deps(NewPool(1))); !errors.Is(err, upload.ErrGone) {
-			t.Fatal(err)
-		}
+		w.wantUploadedAtOpen(t, 4)
 	})
 	t.Run("changed file", func(t *testing.T) {
 		w := newWorld(t)

@@ -150,7 +150,7 @@ func (s *state) uploadSalvage(o opening, records []byte) error {
 	f.Producers = producers.Snapshot()
 	like := tiers.RemoteSegment{Base: first.BaseOffset, End: f.Segment.Next, MaxTimestamp: f.Segment.MaxTimestamp}
 	like.Epochs = plan.SegmentLineage(s.id.Seal.FullLineage(), like.Base, like.End)
-	return s.uploadWhileOpening(o, like, f)
+	return s.uploadWhileOpening(o, s.authority().Lineage, like, f)
 }
 
 // producersBefore returns the producer state of the log's remote segment that ends at an offset, or an empty one.

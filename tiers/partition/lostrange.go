@@ -201,7 +201,9 @@ func (s *state) uploadGap(o opening, gap upload.Gap) error {
 	if err != nil {
 		return err
 	}
-	store := func(row tiers.RemoteSegment, f *local.SegmentFiles) error { return s.uploadWhileOpening(o, row, f) }
+	store := func(row tiers.RemoteSegment, f *local.SegmentFiles) error {
+		return s.uploadWhileOpening(o, s.authority().Lineage, row, f)
+	}
 	return gap.Store(before, store)
 }
 
@@ -209,7 +211,9 @@ func (s *state) uploadGap(o opening, gap upload.Gap) error {
 func (s *state) uploadFromReplicas(o opening, r local.Range) error {
 	v := &view.View{Files: view.NewFiles(s.local.Snapshot()), Authority: s.authority()}
 	defer v.Files.Drop()
-	store := func(row tiers.RemoteSegment, f *local.SegmentFiles) error { return s.uploadWhileOpening(o, row, f) }
+	store := func(row tiers.RemoteSegment, f *local.SegmentFiles) error {
+		return s.uploadWhileOpening(o, s.authority().Lineage, row, f)
+	}
 	return repair.CopyFromReplicas(o.ctx, v, r, o.deps.otherDisks(s.id), s.newID, store)
 }
 
@@ -224,21 +228,28 @@ func (s *state) appendGap(gap upload.Gap) error {
 	return s.local.Roll()
 }
 
-// uploadWhileOpening adds a remote segment with the offsets and epochs of like. If it fails, so does Open.
-func (s *state) uploadWhileOpening(o opening, like tiers.RemoteSegment, f *local.SegmentFiles) (err error) {
-	seg, fence := s.newSegment(like, s.authority().Lineage), s.fence()
+// uploadWhileOpening adds a remote segment with the offsets and epochs of like, and in its place if that is a row. If it
+// fails, so does Open.
+func (s *state) uploadWhileOpening(
+	o opening, lineage tiers.Lineage, like tiers.RemoteSegment, f *local.SegmentFiles,
+) (err error) {
+	a := attempt{Segment: s.newSegment(like, lineage), fence: s.fence()}
+	a.Row = upload.Replacing(a.Row, like)
+	if old, ok := s.index().Get(like.ID); ok && old.End > like.End { // it ends with discarded records
+		a.replaces = []tiers.SegmentID{old.ID}
+	}
 	o.outside(func() {
-		if err = o.deps.Registry.CopyStarted(o.ctx, fence, seg.Row); err == nil {
-			err = seg.Put(o.ctx, o.deps.Cache.Bucket(), f)
+		if err = o.deps.Registry.CopyStarted(o.ctx, a.fence, a.Row); err == nil {
+			err = a.Put(o.ctx, o.deps.Cache.Bucket(), f)
 		}
 		if err == nil {
-			err = o.deps.Registry.CopyFinished(o.ctx, fence, seg.Row)
+			err = a.finishRows(o.ctx, o.deps.Registry)
 		}
 	})
 	if err != nil {
 		return err
 	}
-	return s.catalog.Add(seg.Row)
+	return s.catalog.Add(a.Row, a.replaces...)
 }
 
 // StoreLostRange records in the bucket that the offsets of m.Segment are given up, for a partition

@@ -148,6 +148,7 @@ type opening struct {
 	wasInSync bool // the previous owner of the open log was in sync with a leader
 
 	continuations continuations // of a sealed partition
+	uploaded      bool          // the bucket is known to have every record of its local log
 }
 
 // outside runs a call that waits for the bucket.
@@ -351,7 +352,7 @@ func (s *state) checkCovered(truth remoteindex.Truth) error {
 		}
 		next, _ := s.index().Next(c, truth)
 		return tiers.E(tiers.StorageFailed, "open", s.place,
-			"the local log is missing and the bucket has no segment for offsets [%d,%d): restore the local log or the "+
+			"neither the local log nor the bucket has a segment for offsets [%d,%d): restore the local log or the "+
 				"objects, then stop all nodes and run `strandline recover`, which reports any gap that is left",
 			c, next.From)
 	}
@@ -434,32 +435,36 @@ func (s *state) catchUp(o opening) error {
 	}
 	logStart := max(s.authority().Start, s.id.LogStart)
 	resume := plan.ResumeAt(meta.Lineage, logStart, tail.End)
-	truth := resume.Truth()
-	needed := remoteindex.Truth{Lineage: truth.Lineage, Start: max(logStart, s.local.LocalLogStart()), Bound: truth.Bound}
-	if o.deps.AcceptLoss { // a gap after the local records is given up once the partition is open
-		needed.Bound = min(needed.Bound, end)
+	truth, from, parted := resume.Truth(), max(logStart, s.local.LocalLogStart()), end
+	if standing == plan.Superseded { // the other copy may never have had the last records of this one
+		parted = remoteindex.Agree(s.local.Lineage(), meta.Lineage, from, max(from, min(end, tail.End)))
 	}
-	if err := s.checkCovered(needed); err != nil {
-		return err
-	}
-	if err := s.verifyCopies(o, needed.Start, end, truth); err != nil {
-		if lost := s.lostUploads(o, truth, end); standing == plan.Behind && len(lost) > 0 {
-			return s.continueBefore(o, lost, truth)
+	if !o.deps.AcceptLoss { // otherwise a gap after the local records is given up once the partition is open
+		after := remoteindex.Truth{Lineage: truth.Lineage, Start: max(from, parted), Bound: truth.Bound}
+		if err := s.checkCovered(after); err != nil {
+			return err
 		}
+	}
+	copies, err := s.findLostCopies(o, truth, parted)
+	if err != nil {
 		return tiers.E(tiers.KindOf(err), "open", s.place,
 			"the local log (end offset %d) is behind the remote log (end offset %d), but cannot be replaced by it, because verifying the remote copies of the local segments failed: %w", end, tail.End, err)
 	}
 	message := "local log lost its tail; resetting it to the remote end offset"
 	if standing == plan.Superseded {
 		message = "remote log has a newer leader epoch, written from another copy of this disk; resetting the local log to the remote end offset"
-		// The other copy may never have had the last records of this one.
-		from := max(logStart, s.local.LocalLogStart())
-		parted := remoteindex.Agree(s.local.Lineage(), meta.Lineage, from, max(from, min(end, tail.End)))
-		if parted < end {
-			if err := s.yieldFrom(parted); err != nil {
-				return err
-			}
+	} else if len(copies) > 0 {
+		if lost := s.lostUploads(o, truth, end); len(lost) > 0 {
+			return s.continueBefore(o, lost, truth)
 		}
+	}
+	if parted < end {
+		if err := s.yieldFrom(parted); err != nil {
+			return err
+		}
+	}
+	if err := s.storeOnlyCopies(o, truth, copies); err != nil {
+		return tiers.E(cmp.Or(tiers.KindOf(err), tiers.StorageFailed), "open", s.place, "%w", err)
 	}
 	s.log.Warn(message, "log_end", end, "remote_end", tail.End, "log_start", logStart)
 	s.incarnation++

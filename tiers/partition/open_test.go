@@ -8,6 +8,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
+	"github.com/strandline-io/strandline/tiers/internal/upload"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
@@ -302,7 +303,7 @@ func TestLostTailOffline(t *testing.T) {
 }
 
 // TestLostTailAboveAHole: the local log ends below the remote log but has records that the bucket
-// lacks. Resetting it would lose them, so Open fails.
+// lacks. Resetting it would lose them, so Open uploads them first.
 func TestLostTailAboveAHole(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
@@ -322,17 +323,21 @@ func TestLostTailAboveAHole(t *testing.T) {
 	w.id.Epoch++
 	w.fs, w.files = old, old
 	w.start()
-	_, err := Open(t.Context(), w.id, w.config, w.deps(NewPool(1)))
-	wantKind(t, err, tiers.StorageFailed)
-	if !strings.Contains(err.Error(), "strandline recover") {
-		t.Fatal(err)
-	}
-	w.id.LogStart = 2 // as the error advises
-	d = w.drive()
-	if v := d.View(); v.LogStart != 2 || v.LogEnd != 4 {
+	w.wantUploadedAtOpen(t, 4)
+}
+
+// wantUploadedAtOpen checks that a leader resets its log to end, and that the bucket then has every offset below.
+func (w *world) wantUploadedAtOpen(t *testing.T, end tiers.Offset) {
+	t.Helper()
+	d := w.drive()
+	defer d.end()
+	v := d.View()
+	if v.LogStart != 0 || v.RemoteEnd != end || v.LocalLogStart != end || v.LogEnd != end {
 		t.Fatalf("%+v", v.Watermarks)
 	}
-	d.end()
+	if err := upload.CheckRange(t.Context(), d.deps.Cache, v.log.Index, 0, end, v.log.Whole()); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // TestDiscardedTail: the remote log extends beyond the local log in an older leader epoch, so its

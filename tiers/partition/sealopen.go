@@ -177,6 +177,9 @@ func (s *state) leadSealed(o opening, keep bool) error {
 	if err := s.fillAcceptedLoss(o, keep); err != nil {
 		return err
 	}
+	if o.uploaded, err = s.storeBeforeRebuild(o, keep); err != nil {
+		return err
+	}
 	if err := s.rebuildNow(o, keep); err != nil {
 		return err
 	}
@@ -216,6 +219,9 @@ func (s *state) planRebuild(o opening, keep bool) (rebuildDone, error) {
 	r.AcceptLoss = o.deps.accepts(anchor) && s.id.Leads()
 	if keep {
 		r.LogEnd = s.local.LogEnd()
+	}
+	if o.uploaded {
+		r.OnDisk = seal.Range{}
 	}
 	o.outside(func() { r.err = r.Prepare(o.ctx, o.deps.Cache) })
 	if _, lost := errors.AsType[*seal.LostSegmentError](r.err); lost {

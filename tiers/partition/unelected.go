@@ -23,10 +23,17 @@ func (s *state) dropOverruled(o opening) error {
 
 // yieldFrom truncates an opening log whose records from an offset on differ from the bucket's. It keeps a copy of
 // them, because a still later leader may have restored them and left no trace.
-func (s *state) yieldFrom(at tiers.Offset) (err error) {
+func (s *state) yieldFrom(at tiers.Offset) error {
 	if end := s.local.LogEnd(); at < end {
 		s.log.Warn("setting aside records that a later leader has replaced in the bucket",
 			"from_offset", at, "end_offset", end)
+	}
+	return s.saveAndTruncate(at)
+}
+
+// saveAndTruncate sets aside the records of an opening log from an offset on.
+func (s *state) saveAndTruncate(at tiers.Offset) (err error) {
+	if at < s.local.LogEnd() {
 		s.history = newHistory(s.newID())
 		err = s.saveFrom(max(at, s.local.LocalLogStart()))
 	}

@@ -111,15 +111,19 @@ func (o *Owner) withRepairPass(f func(*repair.Pass) error) error {
 	}
 	defer o.verifying.Store(false)
 	retention := o.config.Load().Retention
-	recovering := o.deps.recovering() || o.deps.Rollbacks.onlyRolledBack() && o.latest().Tiered
 	return f(&repair.Pass{
-		Host: repairHost{o}, Latest: o.latest, Damage: o.damage, Cache: o.deps.Cache, NewID: o.deps.NewID,
-		Replicas: o.repairDeps().otherDisks(o.id), Recovering: recovering && o.id.Leads(),
-		Held: retention.LegalHold || retention.Suspended,
+		Host: repairHost{o}, Uploader: repairHost{o}, Latest: o.latest, Damage: o.damage, Cache: o.deps.Cache,
+		NewID: o.deps.NewID, Replicas: o.repairDeps().otherDisks(o.id), Held: retention.LegalHold || retention.Suspended,
+		Recovering: o.deps.restoresCompacted(o.latest().Tiered) && o.id.Leads(),
 	})
 }
 
-// repairHost implements repair.Host.
+// restoresCompacted reports whether a disk that may be outdated fills the holes of a compacted log.
+func (d Deps) restoresCompacted(tiered bool) bool {
+	return d.recovering() || d.Rollbacks.onlyRolledBack() && tiered
+}
+
+// repairHost implements repair.Host and repair.Uploader.
 type repairHost struct{ *Owner }
 
 func (o repairHost) Admit(v *view.View) error { return o.admit(opVerify, v, tiers.NoEpoch) }

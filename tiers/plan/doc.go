@@ -83,6 +83,9 @@
 //     again, once its leader has taken the valid ones that it lacks (hiddendivergence.go).
 //   - R24: Records that a repair takes from a replica keep the outcome of their transaction, even if
 //     another replica has supplied its marker (tiers/internal/repair/transactions.go).
+//   - R25: A leader whose log is behind the bucket uploads the records that the bucket has lost before
+//     it replaces that log. If it cannot, an accepted loss sets the log aside
+//     (tiers/partition/onlycopies.go).
 //
 // Retention stops at records that are only on disk, because any remote segments after them are
 // newer. It first checks only the oldest segment and the total size, so checking an idle partition

@@ -51,6 +51,7 @@ func marker(at tiers.Offset, commit bool) []byte {
 
 type testHost struct {
 	Host
+	Uploader
 	id       tiers.PartitionID
 	lineage  tiers.Lineage
 	log      *local.Log
@@ -152,8 +153,8 @@ func (h *testHost) put(ctx context.Context, row tiers.RemoteSegment, batches ...
 
 func (h *testHost) restoreFrom(ctx context.Context, replica Source) error {
 	p := &Pass{
-		Host: h, Latest: h.view, Damage: NewLog(hclog.NewNullLogger()), NewID: h.newID, Replicas: []Source{replica},
-		Cache: remote.NewCache(h.bucket, remote.CacheOptions{}), Recovering: true,
+		Host: h, Uploader: h, Latest: h.view, Damage: NewLog(hclog.NewNullLogger()), NewID: h.newID,
+		Replicas: []Source{replica}, Cache: remote.NewCache(h.bucket, remote.CacheOptions{}), Recovering: true,
 	}
 	return p.restoreHoles(ctx)
 }

@@ -109,15 +109,22 @@ func (p *Pass) logGivenUp(lost ...local.Range) {
 	}
 }
 
-// Host is the partition that a Pass repairs. The methods that take a View fail if the log was
-// truncated or replaced since.
-type Host interface {
+// Uploader is what the repair of a remote segment needs of its partition.
+type Uploader interface {
 	// Admit returns an error unless this node leads the partition.
 	Admit(v *view.View) error
-	CopyAll(ctx context.Context) error
-	DeleteRecords(ctx context.Context, upTo tiers.Offset) (tiers.Offset, error)
 	// RecordLoss makes the other replicas drop ranges that are about to be given up.
 	RecordLoss(ctx context.Context, v *view.View, lost ...local.Range) error
+	// Upload stores f as a new remote segment that reads prefer to like. If like is a part of a longer segment,
+	// that one is deleted, and rows without objects keep its other offsets.
+	Upload(ctx context.Context, v *view.View, like tiers.RemoteSegment, f *local.SegmentFiles) error
+}
+
+// Host is what the other repairs need of an open partition. The methods of both that take a View fail if the log was
+// truncated or replaced since.
+type Host interface {
+	CopyAll(ctx context.Context) error
+	DeleteRecords(ctx context.Context, upTo tiers.Offset) (tiers.Offset, error)
 	// HoleCopies asks the running replicas for their records in a hole.
 	HoleCopies(ctx context.Context, v *view.View, hole local.Range) (HoleCopies, error)
 	// Removals returns what the log has given up or replaced, and a backup may still have.
@@ -126,9 +133,6 @@ type Host interface {
 	WALDamage() []local.Range
 	// RepairWAL replaces those objects by a segment, as far as the disks and backup have their batches.
 	RepairWAL(ctx context.Context, backup Source) error
-	// Upload stores f as a new remote segment that reads prefer to like. If like is a part of a longer segment,
-	// that one is deleted, and rows without objects keep its other offsets.
-	Upload(ctx context.Context, v *view.View, like tiers.RemoteSegment, f *local.SegmentFiles) error
 	// CloseActive rolls the active segment.
 	CloseActive(ctx context.Context, v *view.View) error
 	// Swap replaces the local segment that v has at base.
@@ -143,6 +147,7 @@ type Host interface {
 // copy can restore, but only AcceptLoss replaces offsets by empty batches.
 type Pass struct {
 	Host
+	Uploader
 	Latest view.Source
 	Damage *Log
 	Cache  *remote.Cache // nil if the node has no bucket
@@ -196,6 +201,13 @@ func (p *Pass) AcceptLoss(ctx context.Context, replicated bool) error {
 		}
 	}
 	return nil
+}
+
+// RepairSegment checks and repairs one remote segment, and needs no Host. With accept, it gives up the offsets that no
+// copy can restore.
+func (p *Pass) RepairSegment(ctx context.Context, row tiers.RemoteSegment, accept bool) error {
+	p.accept = accept
+	return p.checkRemote(ctx, p.Latest(), row, false)
 }
 
 func (p *Pass) damage() []Damage { return p.Damage.Current(p.Latest()) }

@@ -1,0 +1,190 @@
+package partition
+
+// A leader whose disk is an outdated copy replaces its log by an empty one that follows the bucket's. If the bucket has
+// lost some of the local records, the leader stores them while it opens, because no repair could find them later (R25).
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/strandline-io/strandline/remoteindex"
+	"github.com/strandline-io/strandline/seal"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/repair"
+	"github.com/strandline-io/strandline/tiers/internal/replication"
+	"github.com/strandline-io/strandline/tiers/internal/upload"
+	"github.com/strandline-io/strandline/tiers/internal/view"
+	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/plan"
+)
+
+// lostCopy is a range of local records that the bucket lacks.
+type lostCopy struct {
+	local.Range
+	row *tiers.RemoteSegment // whose objects are missing or damaged; nil if the offsets have no row
+}
+
+func (c lostCopy) loss() loss {
+	if c.row == nil {
+		return lostRecords(c.From, c.To)
+	}
+	return lostRecords(c.row.Base, c.row.End)
+}
+
+// findLostCopies verifies the remote copies of the local records of a log, as far as they lie below end.
+func (s *state) findLostCopies(o opening, log remoteindex.Truth, end tiers.Offset) (lost []lostCopy, _ error) {
+	for at := max(log.Start, s.local.LocalLogStart()); at < end; {
+		piece, where := s.index().Find(at, log)
+		c := lostCopy{local.Range{From: at, To: min(piece.End, end)}, &piece.Segment}
+		if where != remoteindex.Covered {
+			c.To, c.row = end, nil
+			if next, ok := s.index().Next(at, log); ok {
+				c.To = min(end, next.From)
+			}
+			if err := s.catalog.Invalid(); err != nil { // an invalid row may have these offsets
+				return nil, err
+			}
+			lost = append(lost, c)
+		} else if err := s.verifyCopies(o, c.From, c.To, log); errors.Is(err, upload.ErrGone) {
+			lost = append(lost, c)
+		} else if err != nil {
+			return nil, err
+		}
+		at = c.To
+	}
+	return lost, nil
+}
+
+// storeOnlyCopies replaces lost copies by what this disk and the other replicas have. If any remain, it refuses until
+// their loss is accepted, and then sets the local log aside.
+func (s *state) storeOnlyCopies(o opening, log remoteindex.Truth, lost []lostCopy) error {
+	if len(lost) == 0 {
+		return nil
+	}
+	if err := cmp.Or(s.local.Roll(), (tools{may: o.deps.MayDelete}).mayDelete(o.ctx)); err != nil {
+		return err
+	}
+	r := rescue{s, o, log, view.NewFiles(s.local.Snapshot())}
+	defer r.files.Drop()
+	for _, c := range lost {
+		if err := r.store(c); err != nil {
+			return tiers.E(tiers.KindOf(err), "", "", "upload offsets [%d,%d), which the bucket has lost: %w",
+				c.From, c.To, err)
+		}
+	}
+	left, err := s.findLostCopies(o, log, lost[len(lost)-1].To)
+	if err != nil || len(left) == 0 {
+		return err
+	}
+	var losses []loss
+	for _, c := range left {
+		losses = append(losses, c.loss())
+	}
+	if slices.ContainsFunc(losses, func(l loss) bool { return !o.deps.accepts(l) }) {
+		return refuse(tiers.E(tiers.StorageFailed, "", "", "the local log is behind the bucket, which has lost segments "+
+			"in offsets [%d,%d), and no disk has a complete and current copy of them: restore the objects, or run "+
+			"`strandline topic reopen TOPIC --accept-loss`, which uploads or sets aside what this disk has",
+			losses[0].offsets.From, losses[len(losses)-1].offsets.To), losses...)
+	}
+	s.log.Error("setting aside an outdated local log, because some of its records cannot replace their lost uploads",
+		"from_offset", left[0].From, "end_offset", left[len(left)-1].To)
+	return s.saveAndTruncate(s.local.LocalLogStart())
+}
+
+// storeBeforeRebuild is storeOnlyCopies for a sealed leader whose log ends before the WAL starts. It reports whether
+// the bucket then has every local record. An earlier hole does not matter, since the open leader can repair that.
+func (s *state) storeBeforeRebuild(o opening, keep bool) (uploaded bool, _ error) {
+	disk, log := s.onDisk(), s.authority().Whole()
+	follows := func(hole seal.Range) bool { return hole.From >= disk.End }
+	if !keep || disk.From >= disk.End || disk.End >= s.walStart() ||
+		slices.ContainsFunc(replication.Missing(s.bucketTiers(), disk, keep), follows) {
+		return false, nil // the rebuild deletes no record, or refuses
+	}
+	lost, err := s.findLostCopies(o, log, disk.End)
+	if err == nil {
+		err = s.storeOnlyCopies(o, log, lost)
+	}
+	if err == nil && len(lost) > 0 {
+		err = s.fillAcceptedLoss(o, keep) // in case the log was set aside
+	}
+	return err == nil, err
+}
+
+// rescue stores the records of an outdated local log. It implements repair.Uploader.
+type rescue struct {
+	s     *state
+	o     opening
+	log   remoteindex.Truth // which the bucket continues
+	files *view.Files
+}
+
+// store replaces one lost copy as far as it can.
+func (r rescue) store(c lostCopy) error {
+	s, deps, retention := r.s, r.o.deps, r.s.config.Retention
+	if c.row != nil {
+		p := &repair.Pass{
+			Uploader: r, Latest: r.view, Damage: s.damage, Cache: deps.Cache, NewID: s.newID,
+			Replicas: deps.otherDisks(s.id), Held: retention.LegalHold || retention.Suspended,
+		}
+		// In a compacted log, that could give up records which this disk has, without setting them aside.
+		accept := deps.accepts(c.loss()) && !retention.LegalHold && !s.compacted()
+		return p.RepairSegment(r.o.ctx, *c.row, accept)
+	}
+	if s.compacted() && !deps.restoresCompacted(s.tiered()) {
+		return nil
+	}
+	end := remoteindex.Agree(s.local.Lineage(), r.log.Lineage, c.From, c.To)
+	for _, seg := range r.files.Segments() {
+		part := local.Range{From: max(seg.Base, c.From), To: min(seg.Next, end)}
+		if part.From >= part.To {
+			continue
+		}
+		if part.From == r.log.Start { // which can lie inside a batch
+			part.From = seg.Base
+		}
+		f, err := r.files.FilesOf(part)
+		if tiers.KindOf(err) == tiers.CorruptMessage {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		epochs := plan.SegmentLineage(r.log.Lineage, part.From, part.To)
+		if err := r.Upload(r.o.ctx, nil, tiers.RemoteSegment{Base: part.From, End: part.To, Epochs: epochs}, f); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// view describes the bucket's log, beside the outdated files.
+func (r rescue) view() *view.View {
+	s, start, end := r.s, r.log.Start, r.log.Bound
+	v := &view.View{
+		Watermarks: tiers.Watermarks{
+			LogStart: start, LocalLogStart: max(start, s.local.LocalLogStart()), RemoteEnd: s.index().Coverage(r.log),
+			LastStable: end, HighWatermark: end, LogEnd: end,
+		},
+		Authority: view.Authority{Lineage: r.log.Lineage, Start: start, Committed: end, End: end, Sealed: s.sealed()},
+		Place:     s.place, Epoch: s.id.Epoch, Leads: true, Compacted: s.compacted(),
+		Files: r.files, LocalLineage: s.local.Lineage(), LocalLogEnd: s.local.LogEnd(),
+		Index: s.index(), IndexComplete: s.catalog.Invalid() == nil, WAL: s.wal.log, WALStart: s.wal.status.Start,
+	}
+	v.OutdatedEnd = view.OutdatedEnd(v.Index, v.Authority, r.files.Segments(), v.LocalLogStart, noLimit)
+	return v
+}
+
+func (rescue) Admit(*view.View) error { return nil }
+
+func (r rescue) RecordLoss(ctx context.Context, v *view.View, lost ...local.Range) (err error) {
+	r.o.outside(func() { err = r.o.deps.recordLoss(ctx, r.s.id, v.Lineage, v.Compacted, lost...) })
+	return err
+}
+
+func (r rescue) Upload(_ context.Context, _ *view.View, like tiers.RemoteSegment, f *local.SegmentFiles) error {
+	r.s.log.Warn("uploading records of an outdated local log, because the bucket has lost them",
+		"base_offset", like.Base, "end_offset", like.End)
+	return r.s.uploadWhileOpening(r.o, r.log.Lineage, like, f)
+}
