@@ -163,12 +163,10 @@ func (r rescue) store(c lostCopy) error {
 func (r rescue) view() *view.View {
 	s, start, end := r.s, r.log.Start, r.log.Bound
 	v := &view.View{
-		Watermarks: tiers.Watermarks{
-			LogStart: start, LocalLogStart: max(start, s.local.LocalLogStart()), RemoteEnd: s.index().Coverage(r.log),
-			LastStable: end, HighWatermark: end, LogEnd: end,
-		},
-		Authority: view.Authority{Lineage: r.log.Lineage, Start: start, Committed: end, End: end, Sealed: s.sealed()},
-		Place:     s.place, Epoch: s.id.Epoch, Leads: true, Compacted: s.compacted(),
+		LogStart: start, LocalLogStart: max(start, s.local.LocalLogStart()), RemoteEnd: s.index().Coverage(r.log),
+		LastStable: end, HighWatermark: end, LogEnd: end,
+		Lineage: r.log.Lineage, Start: start, Committed: end, End: end, Sealed: s.sealed(),
+		Place: s.place, Epoch: s.id.Epoch, Leads: true, Compacted: s.compacted(),
 		Files: r.files, LocalLineage: s.local.Lineage(), LocalLogEnd: s.local.LogEnd(),
 		Index: s.index(), IndexComplete: s.catalog.Invalid() == nil, WAL: s.wal.log, WALStart: s.wal.status.Start,
 	}

@@ -22,7 +22,7 @@ func TestSegmentServesItsMiddleBetweenTwoOthers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	v := &View{Index: index, Authority: Authority{Lineage: lineage, Committed: 12, End: 12}}
+	v := &View{Index: index, Lineage: lineage, Committed: 12, End: 12}
 	for i, want := range []bool{true, true, true, false} {
 		if got := v.ServesRow(rows[i]); got != want {
 			t.Errorf("segment [%d,%d) serves records: %t, want %t", rows[i].Base, rows[i].End, got, want)
