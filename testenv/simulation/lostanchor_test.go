@@ -76,16 +76,14 @@ func TestLostSegmentThatNoDiskHasCanBeSkipped(t *testing.T) {
 	}
 }
 
-func TestReplicaWithPartOfALostSegmentIsNotRebuilt(t *testing.T) {
+func TestAcceptedLossKeepsThePartOfASegmentThatTheLeaderHas(t *testing.T) {
 	withBuckets(t, func(w *world, use func(*bucketAt), a, b, _ *machine) {
 		p := w.createOn("t", settings{"diskless.enable": "true"}, b, a)
 		w.takeOverWithoutAnchor(use, p, a, b, "shared")
-		w.rejected(a.admin().Reopen(w.ctx, "t", 0, true), "move the partition's directory")
 		w.require(a.stores("shared"), "the replica was deleted")
-		w.stopNodes(a)
-		w.must(a.currentDisk().RemoveAll(a.glob("*-0")[0]))
-		w.startNodes(a)
-		w.retry("reopening", func() error { return a.admin().Reopen(w.ctx, "t", 0, true) })
-		w.awaitLeader(p)
+		w.must(a.admin().Reopen(w.ctx, "t", 0, true))
+		w.acceptDamage(p) // the WAL object with the last record is missing too
+		w.produce(p, "later")
+		w.wantRecords(p, atOffsets(0, "before", "shared"), atOffsets(4, "later"))
 	})
 }

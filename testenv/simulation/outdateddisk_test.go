@@ -124,7 +124,7 @@ func TestOutdatedDiskDoesNotUndoALostRewrite(t *testing.T) {
 		w.recoverAndStartAll(m)
 		w.await("the refusal", func() bool {
 			all, _ := m.conditions()
-			return containing(all, "no disk has a complete and current copy") == nil
+			return containing(all, "has a complete and current copy") == nil
 		})
 		w.passStatus(func(string) bool { return true })
 		w.equal(w.keys("t"), map[tiers.Offset]string{3: "last"})
@@ -157,5 +157,64 @@ func TestSealedLeaderOpensAfterAHoleThatAFollowerFills(t *testing.T) {
 		w.recoverAndStartAll(a)
 		w.passStatus(func(string) bool { return false })
 		w.wantValues(p, "v0", "v1", "v2")
+	})
+}
+
+// The lost segment has the offsets and the size of one that an unclean election has discarded from the returning disk.
+func TestOutdatedDiskUploadsNoDiscardedRecords(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p := w.createOn("t", settings{"min.insync.replicas": "1", "strandline.merge": "never"}, a, b)
+		w.produce(p, "shared")
+		a.upload(p)
+		w.must(checked(b.broker().Owner("t", 0))(w).Roll(w.ctx))
+		w.stopNodes(b)
+		w.produce(p, "old")
+		w.must(w.awaitLeader(p).Roll(w.ctx))
+		w.failOver(p, b, a)
+		for _, value := range []string{"new", "last"} {
+			w.produce(p, value)
+			b.upload(p)
+		}
+		for _, row := range checked(w.database.Load().Segments(w.ctx, p.id(), 1))(w) {
+			if row.Base == 1 {
+				w.must(w.bucket.Delete(w.ctx, remote.SegmentKey(row), remote.MetaKey(row)))
+			}
+		}
+		w.failOver(p, a, b)
+		w.acceptDamage(p)
+		w.wantRecords(p, atOffsets(0, "shared"), atOffsets(2, "last"))
+	})
+}
+
+// The disk ends inside a lost segment. The follower supplies the rest, and the producers that wrote it.
+func TestOutdatedLeaderStoresTheProducersOfAFollowersRecords(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p, pr := w.createOn("t", settings{"min.insync.replicas": "1", "strandline.merge": "never"}, a, b), w.patientProducer()
+		w.produce(p, "first")
+		outdated := a.currentDisk().KillCopy()
+		pr.begin(false, p)
+		w.must(w.awaitLeader(p).Roll(w.ctx))
+		w.eventually("the abort", func() error { return pr.end(false) })
+		w.awaitEqual("the marker", func() any { return w.awaitLeader(p).View().LastStable }, 3)
+		w.uploadAll(p, 3)
+		w.crashNodes(a, b)
+		a.crash(func(*mem.FS) *mem.FS { return outdated })
+		lost := checked(w.database.Load().Segments(w.ctx, p.id(), 1))(w)[0]
+		want := checked(remote.NewCache(w.bucket, remote.CacheOptions{}).Meta(w.ctx, lost))(w).Producers
+		w.must(w.bucket.Delete(w.ctx, remote.SegmentKey(lost)))
+		w.startNodes(a)
+		w.await("the unclean election", func() bool {
+			w.electUnclean(p, a)
+			return p.row().Leader == a.nodeID()
+		})
+		w.startNodes(b)
+		w.passStatus(func(string) bool { return false })
+		for _, row := range checked(w.database.Load().Segments(w.ctx, p.id(), 1))(w) {
+			if row.Base == 0 && row.ID != lost.ID {
+				lost = row
+			}
+		}
+		w.require(len(w.bucket.Keys(remote.SegmentKey(lost))) == 1, "the segment was not replaced")
+		w.equal(checked(remote.NewCache(w.bucket, remote.CacheOptions{}).Meta(w.ctx, lost))(w).Producers, want)
 	})
 }

@@ -228,8 +228,8 @@ func (s *state) appendGap(gap upload.Gap) error {
 	return s.local.Roll()
 }
 
-// uploadWhileOpening adds a remote segment with the offsets and epochs of like, and in its place if that is a row. If it
-// fails, so does Open.
+// uploadWhileOpening adds a remote segment with the offsets and epochs of like. If like is a row of the index, the new
+// segment replaces it. If the upload fails, so does Open.
 func (s *state) uploadWhileOpening(
 	o opening, lineage tiers.Lineage, like tiers.RemoteSegment, f *local.SegmentFiles,
 ) (err error) {

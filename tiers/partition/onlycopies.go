@@ -4,7 +4,6 @@ package partition
 // lost some of the local records, the leader stores them while it opens, because no repair could find them later (R25).
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -59,22 +58,20 @@ func (s *state) findLostCopies(o opening, log remoteindex.Truth, end tiers.Offse
 
 // storeOnlyCopies replaces lost copies by what this disk and the other replicas have. If any remain, it refuses until
 // their loss is accepted, and then sets the local log aside.
-func (s *state) storeOnlyCopies(o opening, log remoteindex.Truth, lost []lostCopy) error {
+func (s *state) storeOnlyCopies(o opening, log remoteindex.Truth, lost []lostCopy) (err error) {
 	if len(lost) == 0 {
 		return nil
 	}
-	if err := cmp.Or(s.local.Roll(), (tools{may: o.deps.MayDelete}).mayDelete(o.ctx)); err != nil {
+	if err := s.local.Roll(); err != nil {
 		return err
 	}
 	r := rescue{s, o, log, view.NewFiles(s.local.Snapshot())}
 	defer r.files.Drop()
-	for _, c := range lost {
-		if err := r.store(c); err != nil {
-			return tiers.E(tiers.KindOf(err), "", "", "upload offsets [%d,%d), which the bucket has lost: %w",
-				c.From, c.To, err)
-		}
+	r.o.deps.Outside = nil // all of it runs outside
+	if o.outside(func() { err = r.storeAll(lost) }); err != nil {
+		return err
 	}
-	left, err := s.findLostCopies(o, log, lost[len(lost)-1].To)
+	left, err := s.findLostCopies(o, log, min(lost[len(lost)-1].To, s.local.LogEnd()))
 	if err != nil || len(left) == 0 {
 		return err
 	}
@@ -84,8 +81,9 @@ func (s *state) storeOnlyCopies(o opening, log remoteindex.Truth, lost []lostCop
 	}
 	if slices.ContainsFunc(losses, func(l loss) bool { return !o.deps.accepts(l) }) {
 		return refuse(tiers.E(tiers.StorageFailed, "", "", "the local log is behind the bucket, which has lost segments "+
-			"in offsets [%d,%d), and no disk has a complete and current copy of them: restore the objects, or run "+
-			"`strandline topic reopen TOPIC --accept-loss`, which uploads or sets aside what this disk has",
+			"in offsets [%d,%d), and no running replica has a complete and current copy of them: start all replicas, "+
+			"restore the objects, or run `strandline topic reopen TOPIC --accept-loss`, which uploads or sets aside what "+
+			"this disk has",
 			losses[0].offsets.From, losses[len(losses)-1].offsets.To), losses...)
 	}
 	s.log.Error("setting aside an outdated local log, because some of its records cannot replace their lost uploads",
@@ -94,8 +92,8 @@ func (s *state) storeOnlyCopies(o opening, log remoteindex.Truth, lost []lostCop
 }
 
 // storeBeforeRebuild is storeOnlyCopies for a sealed leader whose log ends before the WAL starts. It reports whether
-// the bucket then has every local record. An earlier hole does not matter, since the open leader can repair that.
-func (s *state) storeBeforeRebuild(o opening, keep bool) (uploaded bool, _ error) {
+// the local log may then be deleted. An earlier hole does not matter, since the open leader can repair that.
+func (s *state) storeBeforeRebuild(o opening, keep bool) (dispensable bool, _ error) {
 	disk, log := s.onDisk(), s.authority().Whole()
 	follows := func(hole seal.Range) bool { return hole.From >= disk.End }
 	if !keep || disk.From >= disk.End || disk.End >= s.walStart() ||
@@ -105,6 +103,9 @@ func (s *state) storeBeforeRebuild(o opening, keep bool) (uploaded bool, _ error
 	lost, err := s.findLostCopies(o, log, disk.End)
 	if err == nil {
 		err = s.storeOnlyCopies(o, log, lost)
+	}
+	if _, refused := errors.AsType[*refusal](err); refused { // a replica with a longer log can take over
+		return false, &seal.LostSegmentError{WALStart: s.walStart(), Err: err}
 	}
 	if err == nil && len(lost) > 0 {
 		err = s.fillAcceptedLoss(o, keep) // in case the log was set aside
@@ -120,6 +121,19 @@ type rescue struct {
 	files *view.Files
 }
 
+func (r rescue) storeAll(lost []lostCopy) error {
+	if err := (tools{may: r.o.deps.MayDelete}).mayDelete(r.o.ctx); err != nil { // a rebuild would prefer the new objects
+		return err
+	}
+	for _, c := range lost {
+		if err := r.store(c); err != nil {
+			return tiers.E(tiers.KindOf(err), "", "", "upload offsets [%d,%d), which the bucket has lost: %w",
+				c.From, c.To, err)
+		}
+	}
+	return nil
+}
+
 // store replaces one lost copy as far as it can.
 func (r rescue) store(c lostCopy) error {
 	s, deps, retention := r.s, r.o.deps, r.s.config.Retention
@@ -128,7 +142,8 @@ func (r rescue) store(c lostCopy) error {
 			Uploader: r, Latest: r.view, Damage: s.damage, Cache: deps.Cache, NewID: s.newID,
 			Replicas: deps.otherDisks(s.id), Held: retention.LegalHold || retention.Suspended,
 		}
-		// In a compacted log, that could give up records which this disk has, without setting them aside.
+		// A legal hold keeps corrupt objects unchanged. In a compacted log, the repair would give up outdated records
+		// without setting them aside.
 		accept := deps.accepts(c.loss()) && !retention.LegalHold && !s.compacted()
 		return p.RepairSegment(r.o.ctx, *c.row, accept)
 	}
@@ -176,9 +191,8 @@ func (r rescue) view() *view.View {
 
 func (rescue) Admit(*view.View) error { return nil }
 
-func (r rescue) RecordLoss(ctx context.Context, v *view.View, lost ...local.Range) (err error) {
-	r.o.outside(func() { err = r.o.deps.recordLoss(ctx, r.s.id, v.Lineage, v.Compacted, lost...) })
-	return err
+func (r rescue) RecordLoss(ctx context.Context, v *view.View, lost ...local.Range) error {
+	return r.o.deps.recordLoss(ctx, r.s.id, v.Lineage, v.Compacted, lost...)
 }
 
 func (r rescue) Upload(_ context.Context, _ *view.View, like tiers.RemoteSegment, f *local.SegmentFiles) error {

@@ -148,7 +148,7 @@ type opening struct {
 	wasInSync bool // the previous owner of the open log was in sync with a leader
 
 	continuations continuations // of a sealed partition
-	uploaded      bool          // the bucket is known to have every record of its local log
+	dispensable   bool          // each of its local records is known to be in the bucket, or was set aside
 }
 
 // outside runs a call that waits for the bucket.
@@ -436,8 +436,9 @@ func (s *state) catchUp(o opening) error {
 	logStart := max(s.authority().Start, s.id.LogStart)
 	resume := plan.ResumeAt(meta.Lineage, logStart, tail.End)
 	truth, from, parted := resume.Truth(), max(logStart, s.local.LocalLogStart()), end
+	agreed := remoteindex.Agree(s.local.Lineage(), meta.Lineage, from, max(from, min(end, tail.End)))
 	if standing == plan.Superseded { // the other copy may never have had the last records of this one
-		parted = remoteindex.Agree(s.local.Lineage(), meta.Lineage, from, max(from, min(end, tail.End)))
+		parted = agreed
 	}
 	if !o.deps.AcceptLoss { // otherwise a gap after the local records is given up once the partition is open
 		after := remoteindex.Truth{Lineage: truth.Lineage, Start: max(from, parted), Bound: truth.Bound}
@@ -457,6 +458,8 @@ func (s *state) catchUp(o opening) error {
 		if lost := s.lostUploads(o, truth, end); len(lost) > 0 {
 			return s.continueBefore(o, lost, truth)
 		}
+		parted = agreed // discarded records must not replace a lost segment
+		copies = slices.DeleteFunc(copies, func(c lostCopy) bool { return c.From >= parted })
 	}
 	if parted < end {
 		if err := s.yieldFrom(parted); err != nil {

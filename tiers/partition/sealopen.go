@@ -177,7 +177,7 @@ func (s *state) leadSealed(o opening, keep bool) error {
 	if err := s.fillAcceptedLoss(o, keep); err != nil {
 		return err
 	}
-	if o.uploaded, err = s.storeBeforeRebuild(o, keep); err != nil {
+	if o.dispensable, err = s.storeBeforeRebuild(o, keep); err != nil {
 		return err
 	}
 	if err := s.rebuildNow(o, keep); err != nil {
@@ -220,7 +220,7 @@ func (s *state) planRebuild(o opening, keep bool) (rebuildDone, error) {
 	if keep {
 		r.LogEnd = s.local.LogEnd()
 	}
-	if o.uploaded {
+	if o.dispensable {
 		r.OnDisk = seal.Range{}
 	}
 	o.outside(func() { r.err = r.Prepare(o.ctx, o.deps.Cache) })

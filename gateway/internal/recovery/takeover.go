@@ -178,7 +178,9 @@ func (t *TakeOver) Run(ctx context.Context, finished func()) {
 		began := time.Now()
 		unreadable, err := t.round(ctx)
 		if err == nil && unreadable == 0 {
-			err = t.finish(ctx)
+			if err = t.finish(ctx); err != nil {
+				err = tiers.E(tiers.KindOf(err), "", "", "record the end of the take-over: %w", err)
+			}
 		}
 		t.mu.Lock()
 		t.failure = err

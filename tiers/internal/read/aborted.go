@@ -77,7 +77,8 @@ type undecidedError struct {
 func (e undecidedError) Unwrap() error { return e.error }
 
 // checkOutcomes returns nil if the snapshots have the outcome of every transaction that begins below end, so that the
-// index of a later segment is not needed. Otherwise it returns cause, as an undecidedError if earlier records can be read.
+// index of a later segment is not needed. Otherwise it returns cause, which is an undecidedError if earlier records
+// can be read.
 func (rd *Reader) checkOutcomes(snapshots [][]byte, end tiers.Offset, cause error) error {
 	first := end
 	for _, snapshot := range snapshots {

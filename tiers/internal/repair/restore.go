@@ -37,15 +37,15 @@ func (p *Pass) completeFromCopies(
 		copies, trusted = copies[:1], true
 	}
 	// A merged segment has every batch of its sources. Its topic may have been compacted before, so those are
-	// taken only in place of a loss.
-	if row.Generation == 0 || p.accept && !v.Compacted {
+	// taken only with its checksum, or in place of a loss.
+	if row.Generation == 0 || !v.Compacted {
 		merged := r
 		if !r.indexed { // only the other copies know the aborted transactions
 			merged = absent(v, r.offsets)
 		}
 		merged.others, merged.lineage, merged.start = copies, row.Epochs, v.LogStart
 		got, err := merged.salvage(ctx, nil)
-		better := got.count() < found.count() || got.count() == 0
+		better := (got.count() < found.count() || got.count() == 0) && (row.Generation == 0 || p.accept)
 		if err == nil && (got.equals(row) || better && trusted) {
 			r, found = merged, got
 			if got.count() == 0 {

@@ -508,7 +508,7 @@ func (p *Pass) producersAt(ctx context.Context, v *view.View, row tiers.RemoteSe
 	if described && v.WAL != nil {                         // it may have outcomes whose markers the local log lacks
 		return meta.Producers
 	}
-	if row.End >= v.Files.Start() {
+	if row.End >= v.Files.Start() && row.End <= v.LocalLogEnd {
 		if snapshot, err := v.Files.Producers(row.End); err == nil {
 			return snapshot
 		}
