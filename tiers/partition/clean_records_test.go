@@ -350,7 +350,8 @@ func TestK15EraseRemovesExactlyTheEarlierRecords(t *testing.T) {
 		r.restart()
 		r.wantValues("1:1 2:1 3:1 5:2 9:later")
 		for row := range r.o.latest().Index.All() {
-			if (row.Generation == 0) != (row.Base == 2) {
+			// The row of a replaced segment can outlast its objects.
+			if row.State == tiers.CopyFinished && (row.Generation == 0) != (row.Base == 2) {
 				r.t.Errorf("only segments with a match are rewritten: %+v", row)
 			}
 		}
