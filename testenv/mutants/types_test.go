@@ -19,8 +19,8 @@ import (
 	"testing"
 )
 
-// TestMutatedFilesCompile type-checks the files that each mutant changes. CI builds only a few mutants per run, so one that
-// the code has outgrown would otherwise fail an unrelated change.
+// TestMutatedFilesCompile type-checks the files that each mutant changes. CI builds only a few mutants per run,
+// so one that the code has outgrown would otherwise fail an unrelated change.
 func TestMutatedFilesCompile(t *testing.T) {
 	r := runner(t)
 	c := newChecker(t, r.Root)
@@ -52,7 +52,8 @@ type checker struct {
 
 func newChecker(t *testing.T, root string) *checker {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "go", "list", "-deps", "-export", "-json=ImportPath,Dir,Export,GoFiles", "./...")
+	const fields = "-json=ImportPath,Dir,Export,GoFiles"
+	cmd := exec.CommandContext(t.Context(), "go", "list", "-deps", "-export", fields, "./...")
 	cmd.Dir, cmd.Stderr = root, t.Output()
 	out, err := cmd.Output()
 	if err != nil {
@@ -70,7 +71,9 @@ func newChecker(t *testing.T, root string) *checker {
 		}
 		compiled[p.ImportPath], c.sources[p.Dir] = p.Export, p.GoFiles
 	}
-	c.importer = importer.ForCompiler(c.fset, "gc", func(pkg string) (io.ReadCloser, error) { return os.Open(compiled[pkg]) })
+	c.importer = importer.ForCompiler(c.fset, "gc", func(pkg string) (io.ReadCloser, error) {
+		return os.Open(compiled[pkg])
+	})
 	return c
 }
 

@@ -260,7 +260,7 @@ func TestKeptDatabaseNamesExactlyTheEvictedRecords(t *testing.T) {
 			report := s.keep(target)
 			if !slices.Equal(report.Partitions[0].Gaps, []rebuild.Gap{c.lost}) || report.Whole() ||
 				!slices.Equal(report.Kept.Groups, []string{"billing"}) || s.offsetOf("billing") != 1 {
-				t.Errorf("the group is at %d:\n%s", s.offsetOf("billing"), text(report))
+				t.Fatalf("the group is at %d:\n%s", s.offsetOf("billing"), text(report))
 			}
 			s.wantReport(report)
 			if !s.serves(record{"input", c.lost.Start - 2}) || !s.serves(record{"input", 6}) {

@@ -118,8 +118,8 @@ func TestAcceptedLossOfAMarkerKeepsOrAbortsItsTransaction(t *testing.T) {
 	}
 }
 
-// The metadata of [0,2) has the outcome of the transaction at offset 1. The segment [2,6) is lost with its marker, and a
-// replica's disk supplies offset 2 and a producer snapshot without that outcome.
+// The metadata of [0,2) has the outcome of the transaction at offset 1. The segment [2,6) is lost with its marker, and
+// a replica's disk supplies offset 2 and a producer snapshot without that outcome.
 func TestAcceptedLossKeepsAnOutcomeThatAnEarlierSegmentRecords(t *testing.T) {
 	for commits, want := range map[bool][]tiers.Offset{true: {0, 1, 2, 6}, false: {0, 2, 6}} {
 		directed(t, func(w *world, a, b, c *machine) {

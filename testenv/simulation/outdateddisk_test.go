@@ -132,26 +132,28 @@ func TestOutdatedDiskDoesNotUndoALostRewrite(t *testing.T) {
 	})
 }
 
-// The longest log is behind the bucket, and has evicted the lost offsets. Only the shorter one has them.
+// The longest log is behind the bucket, and has evicted the lost offsets. Only the shorter ones have them.
 func TestSealedLeaderOpensAfterAHoleThatAFollowerFills(t *testing.T) {
 	directed(t, func(w *world, a, b, c *machine) {
-		p := w.createOn("t", settings{"diskless.enable": "true", "strandline.merge": "never"}, a, b)
+		p := w.createOn("t", settings{"diskless.enable": "true", "strandline.merge": "never"}, a, b, c)
 		write := func(o tiers.Offset) {
 			w.produce(p, fmt.Sprint("v", o))
-			w.awaitCopies(fmt.Sprint("v", o), a, b)
+			w.awaitCopies(fmt.Sprint("v", o), a, b, c)
 		}
 		write(0)
 		w.uploadAll(p, 1)
-		lost, shorter := w.bucket.Keys(remote.TopicsPrefix), b.currentDisk().KillCopy()
+		lost := w.bucket.Keys(remote.TopicsPrefix)
+		copies := map[*machine]*mem.FS{b: b.currentDisk().KillCopy(), c: c.currentDisk().KillCopy()}
 		w.evictUploaded("t")
 		write(1)
-		longer := a.currentDisk().KillCopy()
+		copies[a] = a.currentDisk().KillCopy()
 		write(2)
 		w.uploadAll(p, 3)
 		w.sleep(2 * time.Minute) // for the WAL to release the records
 		w.stopNodes(a, b, c)
-		a.crash(func(*mem.FS) *mem.FS { return longer })
-		b.crash(func(*mem.FS) *mem.FS { return shorter })
+		for m, disk := range copies {
+			m.crash(func(*mem.FS) *mem.FS { return disk })
+		}
 		w.must(w.bucket.Delete(w.ctx, lost...))
 		w.dropDatabase()
 		w.recoverAndStartAll(a)

@@ -94,7 +94,7 @@ func TestRebuildRegeneratesTheMetadataOfAnOverlappingSegment(t *testing.T) {
 	}
 }
 
-// The transaction has offsets 0 and 2. Its marker is lost with the disks, so only the metadata of [0,3) has its outcome.
+// The transaction has offsets 0 and 2. The disks had its marker, so only the metadata of [0,3) shows the commit.
 func TestRegeneratedMetadataKeepsTheOutcomesOfAnOverlappingSegment(t *testing.T) {
 	directed(t, func(w *world, a, b, c *machine) {
 		p, pr := w.createOn("t", settings{}, a, b), w.patientProducer()

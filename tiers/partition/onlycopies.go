@@ -65,10 +65,11 @@ func (s *state) storeOnlyCopies(o opening, log remoteindex.Truth, lost []lostCop
 	if err := s.local.Roll(); err != nil {
 		return err
 	}
-	r := rescue{s, o, log, view.NewFiles(s.local.Snapshot())}
+	r := rescue{o, log, view.NewFiles(s.local.Snapshot())}
 	defer r.files.Drop()
-	r.o.deps.Outside = nil // all of it runs outside
-	if o.outside(func() { err = r.storeAll(lost) }); err != nil {
+	r.deps.Outside = nil // all of it runs outside
+	o.outside(func() { err = s.replaceLostCopies(r, lost) })
+	if err != nil {
 		return err
 	}
 	left, err := s.findLostCopies(o, log, min(lost[len(lost)-1].To, s.local.LogEnd()))
@@ -113,20 +114,24 @@ func (s *state) storeBeforeRebuild(o opening, keep bool) (dispensable bool, _ er
 	return err == nil, err
 }
 
-// rescue stores the records of an outdated local log. It implements repair.Uploader.
+// rescue is an opening that stores the records of an outdated local log.
 type rescue struct {
-	s     *state
-	o     opening
+	opening
 	log   remoteindex.Truth // which the bucket continues
 	files *view.Files
 }
 
-func (r rescue) storeAll(lost []lostCopy) error {
-	if err := (tools{may: r.o.deps.MayDelete}).mayDelete(r.o.ctx); err != nil { // a rebuild would prefer the new objects
+// replaceLostCopies replaces each copy as far as it can.
+func (s *state) replaceLostCopies(r rescue, lost []lostCopy) error {
+	if err := (tools{may: r.deps.MayDelete}).mayDelete(r.ctx); err != nil { // a rebuild would prefer the new objects
 		return err
 	}
 	for _, c := range lost {
-		if err := r.store(c); err != nil {
+		replace := s.repairLostSegment
+		if c.row == nil {
+			replace = s.uploadHole
+		}
+		if err := replace(r, c); err != nil {
 			return tiers.E(tiers.KindOf(err), "", "", "upload offsets [%d,%d), which the bucket has lost: %w",
 				c.From, c.To, err)
 		}
@@ -134,20 +139,26 @@ func (r rescue) storeAll(lost []lostCopy) error {
 	return nil
 }
 
-// store replaces one lost copy as far as it can.
-func (r rescue) store(c lostCopy) error {
-	s, deps, retention := r.s, r.o.deps, r.s.config.Retention
-	if c.row != nil {
-		p := &repair.Pass{
-			Uploader: r, Latest: r.view, Damage: s.damage, Cache: deps.Cache, NewID: s.newID,
-			Replicas: deps.otherDisks(s.id), Held: retention.LegalHold || retention.Suspended,
-		}
-		// A legal hold keeps corrupt objects unchanged. In a compacted log, the repair would give up outdated records
-		// without setting them aside.
-		accept := deps.accepts(c.loss()) && !retention.LegalHold && !s.compacted()
-		return p.RepairSegment(r.o.ctx, *c.row, accept)
+func (s *state) repairLostSegment(r rescue, c lostCopy) error {
+	retention := s.config.Retention
+	p := &repair.Pass{
+		Uploader: openingUploader{
+			recordLoss: func(lost []local.Range) error {
+				return r.deps.recordLoss(r.ctx, s.id, r.log.Lineage, s.compacted(), lost...)
+			},
+			upload: func(like tiers.RemoteSegment, f *local.SegmentFiles) error { return s.uploadRescued(r, like, f) },
+		},
+		Latest: func() *view.View { return s.rescueView(r) }, Damage: s.damage, Cache: r.deps.Cache, NewID: s.newID,
+		Replicas: r.deps.otherDisks(s.id), Held: retention.LegalHold || retention.Suspended,
 	}
-	if s.compacted() && !deps.restoresCompacted(s.tiered()) {
+	// A legal hold keeps corrupt objects unchanged. In a compacted log, the repair would give up outdated records
+	// without setting them aside.
+	return p.RepairSegment(r.ctx, *c.row, r.deps.accepts(c.loss()) && !retention.LegalHold && !s.compacted())
+}
+
+// uploadHole uploads the intact local segments of offsets without a row, as far as they belong to the bucket's log.
+func (s *state) uploadHole(r rescue, c lostCopy) error {
+	if s.compacted() && !r.deps.restoresCompacted(s.tiered()) {
 		return nil
 	}
 	end := remoteindex.Agree(s.local.Lineage(), r.log.Lineage, c.From, c.To)
@@ -167,16 +178,22 @@ func (r rescue) store(c lostCopy) error {
 			return err
 		}
 		epochs := plan.SegmentLineage(r.log.Lineage, part.From, part.To)
-		if err := r.Upload(r.o.ctx, nil, tiers.RemoteSegment{Base: part.From, End: part.To, Epochs: epochs}, f); err != nil {
+		if err := s.uploadRescued(r, tiers.RemoteSegment{Base: part.From, End: part.To, Epochs: epochs}, f); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// view describes the bucket's log, beside the outdated files.
-func (r rescue) view() *view.View {
-	s, start, end := r.s, r.log.Start, r.log.Bound
+func (s *state) uploadRescued(r rescue, like tiers.RemoteSegment, f *local.SegmentFiles) error {
+	s.log.Warn("uploading records of an outdated local log, because the bucket has lost them",
+		"base_offset", like.Base, "end_offset", like.End)
+	return s.uploadWhileOpening(r.opening, r.log.Lineage, like, f)
+}
+
+// rescueView describes the bucket's log, beside the outdated files.
+func (s *state) rescueView(r rescue) *view.View {
+	start, end := r.log.Start, r.log.Bound
 	v := &view.View{
 		LogStart: start, LocalLogStart: max(start, s.local.LocalLogStart()), RemoteEnd: s.index().Coverage(r.log),
 		LastStable: end, HighWatermark: end, LogEnd: end,
@@ -189,14 +206,20 @@ func (r rescue) view() *view.View {
 	return v
 }
 
-func (rescue) Admit(*view.View) error { return nil }
-
-func (r rescue) RecordLoss(ctx context.Context, v *view.View, lost ...local.Range) error {
-	return r.o.deps.recordLoss(ctx, r.s.id, v.Lineage, v.Compacted, lost...)
+// openingUploader implements repair.Uploader for a leader that has no loop yet.
+type openingUploader struct {
+	recordLoss func([]local.Range) error
+	upload     func(tiers.RemoteSegment, *local.SegmentFiles) error
 }
 
-func (r rescue) Upload(_ context.Context, _ *view.View, like tiers.RemoteSegment, f *local.SegmentFiles) error {
-	r.s.log.Warn("uploading records of an outdated local log, because the bucket has lost them",
-		"base_offset", like.Base, "end_offset", like.End)
-	return r.s.uploadWhileOpening(r.o, r.log.Lineage, like, f)
+func (openingUploader) Admit(*view.View) error { return nil }
+
+func (u openingUploader) RecordLoss(_ context.Context, _ *view.View, lost ...local.Range) error {
+	return u.recordLoss(lost)
+}
+
+func (u openingUploader) Upload(
+	_ context.Context, _ *view.View, like tiers.RemoteSegment, f *local.SegmentFiles,
+) error {
+	return u.upload(like, f)
 }

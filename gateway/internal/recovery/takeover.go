@@ -329,9 +329,12 @@ func (t *TakeOver) verifyPage(ctx context.Context, p page) (page, error) {
 	counting := p.From == math.MaxInt64
 	verified, err := o.Verify(checking, p.From, false)
 	p.From, p.Unreadable = verified.Next, len(o.Damage())
-	err = cmp.Or(err, o.View().Err)                                              // an owner that an election has replaced lists no damage
-	if err != nil || p.From != tiers.NoOffset || counting && p.Unreadable == 0 { // a full verification follows that count
+	err = cmp.Or(err, o.View().Err) // an owner that an election has replaced lists no damage
+	if err != nil || p.From != tiers.NoOffset {
 		return p, err
+	}
+	if counting && p.Unreadable == 0 { // a full verification follows
+		return p, nil
 	}
 	if p.Unreadable == 0 {
 		return p, t.spreadInherited(ctx, o)
