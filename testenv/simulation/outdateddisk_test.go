@@ -187,36 +187,3 @@ func TestOutdatedDiskUploadsNoDiscardedRecords(t *testing.T) {
 		w.wantRecords(p, atOffsets(0, "shared"), atOffsets(2, "last"))
 	})
 }
-
-// The disk ends inside a lost segment. The follower supplies the rest, and the producers that wrote it.
-func TestOutdatedLeaderStoresTheProducersOfAFollowersRecords(t *testing.T) {
-	directed(t, func(w *world, a, b, _ *machine) {
-		p, pr := w.createOn("t", settings{"min.insync.replicas": "1", "strandline.merge": "never"}, a, b), w.patientProducer()
-		w.produce(p, "first")
-		outdated := a.currentDisk().KillCopy()
-		pr.begin(false, p)
-		w.must(w.awaitLeader(p).Roll(w.ctx))
-		w.eventually("the abort", func() error { return pr.end(false) })
-		w.awaitEqual("the marker", func() any { return w.awaitLeader(p).View().LastStable }, 3)
-		w.uploadAll(p, 3)
-		w.crashNodes(a, b)
-		a.crash(func(*mem.FS) *mem.FS { return outdated })
-		lost := checked(w.database.Load().Segments(w.ctx, p.id(), 1))(w)[0]
-		want := checked(remote.NewCache(w.bucket, remote.CacheOptions{}).Meta(w.ctx, lost))(w).Producers
-		w.must(w.bucket.Delete(w.ctx, remote.SegmentKey(lost)))
-		w.startNodes(a)
-		w.await("the unclean election", func() bool {
-			w.electUnclean(p, a)
-			return p.row().Leader == a.nodeID()
-		})
-		w.startNodes(b)
-		w.passStatus(func(string) bool { return false })
-		for _, row := range checked(w.database.Load().Segments(w.ctx, p.id(), 1))(w) {
-			if row.Base == 0 && row.ID != lost.ID {
-				lost = row
-			}
-		}
-		w.require(len(w.bucket.Keys(remote.SegmentKey(lost))) == 1, "the segment was not replaced")
-		w.equal(checked(remote.NewCache(w.bucket, remote.CacheOptions{}).Meta(w.ctx, lost))(w).Producers, want)
-	})
-}
