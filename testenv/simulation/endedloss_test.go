@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
 // recoverWithALoss leaves a checked partition on a and b that lacks its first segment. The function restores that.
@@ -54,4 +55,29 @@ func TestStatusPassesOnlyOnceARecoveryHasEnded(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The repair makes the nodes verify the partition again, and the bucket fails during that.
+func TestRecoveryLastsUntilItsLastCheckPasses(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p, restore := w.recoverWithALoss(a, b, c)
+		restore()
+		w.retry("the repair", func() error { // it conflicts with a running check
+			_, err := w.awaitLeader(p).Verify(w.ctx, 0, true)
+			return err
+		})
+		w.bucket.Add(memory.Fault{
+			Ops: memory.OpStat, Key: remote.TopicsPrefix, Sticky: true, Err: remote.ErrUnavailable,
+		})
+		const failure = "has yet to confirm that no records are missing; the node retries after this failure: " +
+			"verify t-0: segment"
+		c.awaitFailure(failure)
+		w.sleep(2 * time.Minute) // for several more attempts
+		c.awaitFailure(failure)
+		w.rejected(c.reassign(p, b.id, c.id), "INVALID_REQUEST")
+
+		w.bucket.Clear()
+		w.awaitEqual("the status", func() any { return c.failures() }, "[]")
+		w.must(c.reassign(p, b.id, c.id))
+	})
 }
