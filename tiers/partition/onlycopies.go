@@ -34,24 +34,17 @@ func (c lostCopy) loss() loss {
 
 // findLostCopies verifies the remote copies of the local records of a log, as far as they lie below end.
 func (s *state) findLostCopies(o opening, log remoteindex.Truth, end tiers.Offset) (lost []lostCopy, _ error) {
-	for at := max(log.Start, s.local.LocalLogStart()); at < end; {
-		piece, where := s.index().Find(at, log)
-		c := lostCopy{local.Range{From: at, To: min(piece.End, end)}, &piece.Segment}
-		if where != remoteindex.Covered {
-			c.To, c.row = end, nil
-			if next, ok := s.index().Next(at, log); ok {
-				c.To = min(end, next.From)
-			}
+	for offsets, row := range view.Uploads(s.index(), log, max(log.Start, s.local.LocalLogStart()), end) {
+		if row == nil {
 			if err := s.catalog.Invalid(); err != nil { // an invalid row may have these offsets
 				return nil, err
 			}
-			lost = append(lost, c)
-		} else if err := s.verifyCopies(o, c.From, c.To, log); errors.Is(err, upload.ErrGone) {
-			lost = append(lost, c)
+			lost = append(lost, lostCopy{offsets, nil})
+		} else if err := s.verifyCopies(o, offsets.From, offsets.To, log); errors.Is(err, upload.ErrGone) {
+			lost = append(lost, lostCopy{offsets, row})
 		} else if err != nil {
 			return nil, err
 		}
-		at = c.To
 	}
 	return lost, nil
 }

@@ -3,6 +3,7 @@
 package view
 
 import (
+	"iter"
 	"math"
 	"slices"
 
@@ -92,19 +93,34 @@ func (v *View) Uploaded(from, end tiers.Offset) bool {
 
 // NotUploaded returns the parts of [from, limit) that no remote segment holds.
 func (v *View) NotUploaded(from, limit tiers.Offset) (out []local.Range) {
-	truth := v.Whole()
-	for at := max(from, v.LogStart); at < limit; {
-		p, where := v.Index.Find(at, truth)
-		if where != remoteindex.Covered {
-			p.End = limit
-			if next, ok := v.Index.Next(at, truth); ok {
-				p.End = min(limit, next.From)
-			}
-			out = append(out, local.Range{From: at, To: p.End})
+	for offsets, row := range Uploads(v.Index, v.Whole(), max(from, v.LogStart), limit) {
+		if row == nil {
+			out = append(out, offsets)
 		}
-		at = p.End
 	}
 	return out
+}
+
+// Uploads splits [from, limit) into ranges, each with the remote segment that serves it, or nil if none does.
+func Uploads(
+	x *remoteindex.Index, t remoteindex.Truth, from, limit tiers.Offset,
+) iter.Seq2[local.Range, *tiers.RemoteSegment] {
+	return func(yield func(local.Range, *tiers.RemoteSegment) bool) {
+		for at := from; at < limit; {
+			p, where := x.Find(at, t)
+			row, end := &p.Segment, p.End
+			if where != remoteindex.Covered {
+				row, end = nil, limit
+				if next, ok := x.Next(at, t); ok {
+					end = next.From
+				}
+			}
+			if !yield(local.Range{From: at, To: min(end, limit)}, row) {
+				return
+			}
+			at = end
+		}
+	}
 }
 
 // PartlyUploaded reports whether a remote segment holds any offset of r.
