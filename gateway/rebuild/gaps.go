@@ -2,14 +2,18 @@ package rebuild
 
 import (
 	"context"
+	"math"
 	"slices"
 
 	"github.com/google/uuid"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/acceptedloss"
+	"github.com/strandline-io/strandline/gateway/storedlog"
+	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/opentxn"
 	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/plan"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -36,6 +40,13 @@ func (r *run) reconcileGaps(t *control.Topic, p *control.Partition, res *plan.Ju
 // storeLost writes the accepted losses to the bucket, where later rebuilds find them.
 func (r *run) storeLost(ctx context.Context) error {
 	for _, m := range r.lost {
+		log, err := r.transactions(m.Segment)
+		if err != nil {
+			return err
+		}
+		if m.Producers, err = log.ProducersAt(ctx, m.Segment.Base); err != nil {
+			return unavailable(r.bucket, err)
+		}
 		m.Cluster = r.state.Cluster
 		rows, err := partition.StoreLostRange(ctx, r.bucket, m, func() tiers.SegmentID { return tiers.SegmentID(uuid.New()) })
 		if err != nil {
@@ -46,6 +57,23 @@ func (r *run) storeLost(ctx context.Context) error {
 	err := r.recordForReplicas()
 	r.state.Sort()
 	return err
+}
+
+// transactions returns what the finished segments of seg's log show about its open transactions.
+func (r *run) transactions(seg tiers.RemoteSegment) (opentxn.Log, error) {
+	var rows []tiers.RemoteSegment
+	for _, s := range r.state.Segments {
+		if s.Partition == seg.Partition && s.Gen == seg.Gen && s.State == tiers.CopyFinished {
+			rows = append(rows, s)
+		}
+	}
+	index, err := remoteindex.New(seg.Partition, seg.Gen, rows)
+	if err != nil {
+		return opentxn.Log{}, err
+	}
+	log := opentxn.Indexed(index, remoteindex.Truth{Lineage: r.lineages[seg.Partition], Bound: math.MaxInt64})
+	log.Bucket, log.Meta = r.bucket, (&storedlog.Log{Bucket: r.bucket}).Meta
+	return log, nil
 }
 
 // acceptWALLoss notes the ranges that the WAL gives up, for the replicas whose old disks return after all. A rebuild

@@ -46,6 +46,11 @@ func (r *run) repeatUpload(ctx context.Context, p repeat, body remote.Body) erro
 	if err = cmp.Or(err, damage); err != nil {
 		return err
 	}
+	log, err := r.transactions(p.source)
+	if err != nil {
+		return err
+	}
+	m.Producers = log.Recorded(p.source, m.Producers) // the later epoch would hide that a commit is discarded
 	row := p.source
 	row.ID, row.CopierEpoch, row.State = tiers.SegmentID(uuid.New()), p.epoch, tiers.CopyFinished
 	if _, err := r.bucket.Put(ctx, remote.SegmentKey(row), body, remote.PutOptions{}); err != nil {

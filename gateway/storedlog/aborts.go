@@ -5,9 +5,12 @@ import (
 	"context"
 	"slices"
 	"sort"
+	"time"
 
+	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/opentxn"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -42,6 +45,13 @@ func (l *Log) aborts(ctx context.Context) (aborts, error) {
 	}
 	all := slices.Clone(l.Aborted)
 	for p := range l.Pieces(0, l.segmentsEnd()) {
+		if _, continues := l.pieceAt(p.End); !continues && p.End < l.segmentsEnd() {
+			open, err := l.abortedAt(ctx, p.End)
+			if err != nil {
+				return nil, err
+			}
+			all = append(all, open...)
+		}
 		if !p.Segment.HasAborted {
 			continue
 		}
@@ -58,4 +68,24 @@ func (l *Log) aborts(ctx context.Context) (aborts, error) {
 	}
 	l.markers = newAborts(all)
 	return l.markers, nil
+}
+
+// abortedAt returns the transactions that are open before a gap, unless they are known to be committed. They count as
+// aborted, as they do once the loss is accepted.
+func (l *Log) abortedAt(ctx context.Context, gap tiers.Offset) (out []local.AbortedTxn, _ error) {
+	stored := opentxn.Log{Bucket: l.Bucket, Meta: l.Meta, Find: l.pieceAt, Lineage: l.Truth.Lineage}
+	snapshot, err := stored.ProducersAt(ctx, gap)
+	if err != nil {
+		return nil, err
+	}
+	producers, err := local.LoadProducers(l.ID.String(), snapshot, time.Time{})
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range producers.Open() {
+		if !p.Committed {
+			out = append(out, local.AbortedTxn{ProducerID: p.ID, First: p.OpenFrom, Last: gap - 1})
+		}
+	}
+	return out, nil
 }

@@ -77,6 +77,12 @@ func (l *Log) Pieces(from, to tiers.Offset) iter.Seq[remoteindex.Piece] {
 	}
 }
 
+// pieceAt returns the piece that has an offset.
+func (l *Log) pieceAt(at tiers.Offset) (remoteindex.Piece, bool) {
+	p, found := l.pieceFrom(at)
+	return p, found && p.From <= at
+}
+
 // pieceFrom returns the piece that has an offset, or else the next one.
 func (l *Log) pieceFrom(at tiers.Offset) (p remoteindex.Piece, found bool) {
 	if l.Index != nil {

@@ -67,7 +67,7 @@ var arrows = map[string]string{
 	"gateway/internal/runner": "tiers gateway/internal/cluster gateway/internal/mesh",
 
 	// Backups.
-	"gateway/storedlog": "tiers/scanner " +
+	"gateway/storedlog": "tiers/scanner tiers/opentxn " +
 		"seal remoteindex tiers tiers/batch tiers/local tiers/remote tiers/wal gateway/control",
 	"gateway/internal/walpack": "seal tiers tiers/batch tiers/local tiers/remote gateway/storedlog",
 	"gateway/backup": "gateway/internal/compare seal tiers/deleter tiers/plan " +
@@ -126,7 +126,9 @@ var arrows = map[string]string{
 	"tiers/remote/buckettest": "tiers tiers/remote",
 	"tiers/wal": "tiers/deleter " +
 		"tiers tiers/batch tiers/local tiers/remote seal tiers/selection tiers/internal/invariants",
-	"tiers/partition": "tiers/internal/wallclock seal tiers/wal tiers tiers/batch tiers/plan tiers/fsys " +
+	"tiers/opentxn": "tiers tiers/batch tiers/local tiers/plan tiers/remote tiers/scanner remoteindex " +
+		"tiers/internal/fault",
+	"tiers/partition": "tiers/opentxn tiers/internal/wallclock seal tiers/wal tiers tiers/batch tiers/plan tiers/fsys " +
 		"tiers/local tiers/remote remoteindex plugins tiers/internal/... tiers/diskgate tiers/eviction",
 	"wasm": "tiers tiers/fsys plugins plugins/abi wasm/meter",
 
@@ -140,12 +142,13 @@ var arrows = map[string]string{
 	"tiers/internal/jobs":    "tiers",
 	"tiers/internal/metrics": "",
 	"tiers/internal/produce": "tiers tiers/batch tiers/local",
-	"tiers/internal/read":    "seal tiers tiers/batch tiers/local tiers/plan tiers/remote tiers/wal remoteindex tiers/internal/fault tiers/internal/metrics tiers/internal/repair tiers/internal/view",
-	"tiers/internal/repair": "tiers/scanner " +
+	"tiers/internal/read": "seal tiers tiers/batch tiers/local tiers/plan tiers/remote tiers/wal remoteindex " +
+		"tiers/internal/fault tiers/internal/metrics tiers/internal/repair tiers/internal/view tiers/opentxn",
+	"tiers/internal/repair": "tiers/scanner tiers/opentxn " +
 		"tiers tiers/batch tiers/local tiers/remote remoteindex tiers/internal/fault " +
 		"tiers/internal/upload tiers/internal/view tiers/plan",
 	"tiers/internal/replication": "seal tiers tiers/batch tiers/local tiers/plan tiers/remote remoteindex " +
-		"tiers/internal/fault tiers/internal/read tiers/internal/upload tiers/internal/view",
+		"tiers/internal/fault tiers/internal/read tiers/internal/upload tiers/internal/view tiers/opentxn",
 	"tiers/internal/upload": "tiers/scanner " +
 		"tiers tiers/batch tiers/local tiers/remote remoteindex tiers/internal/fault " +
 		"tiers/internal/crcjoin",
@@ -203,7 +206,7 @@ var arrows = map[string]string{
 		"tiers tiers/fsys gateway/control gateway/control/internal/sqlstore gateway/internal/format",
 	"gateway/control/controltest": "gateway/internal/txnstate seal tiers tiers/partition gateway/control gateway/internal/format",
 	"gateway/rebuild": "gateway/internal/promotion gateway/internal/format gateway/internal/acceptedloss tiers/scanner " +
-		"gateway/internal/compare gateway/internal/needed gateway/internal/trash " +
+		"gateway/internal/compare gateway/internal/needed gateway/internal/trash tiers/opentxn " +
 		"gateway/internal/stale gateway/internal/suspension gateway/internal/topicconfig " +
 		"gateway/internal/txnstate seal tiers/wal tiers tiers/batch tiers/local gateway/storedlog gateway/internal/advice " +
 		"tiers/partition tiers/plan tiers/remote remoteindex gateway/control gateway/human",

@@ -230,6 +230,15 @@ func (p *Producers) Decide(outcomes []Outcome) {
 	}
 }
 
+// Undecide reverts Decide.
+func (p *Producers) Undecide(outcomes []Outcome) {
+	for _, o := range outcomes {
+		if one := p.byID[o.ProducerID]; one != nil {
+			one.outcome = outcome{}
+		}
+	}
+}
+
 // Outcomes returns the recorded outcomes of the open transactions.
 func (p *Producers) Outcomes() (out []Outcome) {
 	for _, s := range p.Open() {

@@ -13,12 +13,14 @@ import (
 )
 
 // TestFollowerTakesNoDiscardedTail: the remote segment extends beyond the end of the leader's
-// epoch. The replica starts at that end, without the producer state of the discarded tail.
+// epoch. The replica starts at that end, with the producer state there instead of that of the discarded tail.
 func TestFollowerTakesNoDiscardedTail(t *testing.T) {
 	c := newCluster(t, 2)
 	defer c.end()
 	l := c.nodes[1]
-	l.fill(6)
+	l.fill(3)
+	l.writeTransaction(Transaction{ProducerID: 9, Serial: 1}, 0, false)
+	l.fill(1)
 	c.sync(2)
 	l.roll()
 	l.runAll() // copied
@@ -28,10 +30,13 @@ func TestFollowerTakesNoDiscardedTail(t *testing.T) {
 		t.Fatal(err)
 	}
 	at.Next = 0 // like a replica that has been offline since before the first upload
-	for end, producers := range map[tiers.Offset]bool{4: false, 6: true} {
+	for end, open := range map[tiers.Offset]int{4: 1, 6: 0} {
 		start, err := c.nodes[2].startFor(t.Context(), at, Beyond{LocalLogStart: end, LogEnd: 9, Epoch: 1, EpochEnd: end})
-		if err != nil || start.At != end || start.Lineage.String() != "{1:0}" || len(start.Producers) > 0 != producers {
+		if err != nil || start.At != end || start.Lineage.String() != "{1:0}" {
 			t.Errorf("the epoch ends at %d: %+v, %v", end, start, err)
+		}
+		if got := loadProducers(t, start.Producers).Undecided(); len(got) != open {
+			t.Errorf("at offset %d, the open transactions are %+v, want %d", end, got, open)
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/internal/fault"
 	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/opentxn"
 	"github.com/strandline-io/strandline/tiers/plan"
 	"github.com/strandline-io/strandline/tiers/wal"
 )
@@ -153,16 +154,15 @@ func (s *state) uploadSalvage(o opening, records []byte) error {
 	return s.uploadWhileOpening(o, s.authority().Lineage, like, f)
 }
 
-// producersBefore returns the producer state of the log's remote segment that ends at an offset, or an empty one.
-func (s *state) producersBefore(o opening, log remoteindex.Truth, at tiers.Offset) (*local.Producers, error) {
+// producersBefore returns the producer state after the log's remote records below an offset, or an empty one.
+func (s *state) producersBefore(o opening, log remoteindex.Truth, at tiers.Offset) (_ *local.Producers, err error) {
 	var snapshot []byte
-	if p, where := s.index().Find(at-1, log); where == remoteindex.Covered && p.Segment.End == at {
-		meta, err := s.tailMeta(o, p.Segment, "cannot determine the open transactions")
-		if err == nil {
-			snapshot = meta.Producers
-		} else if !fault.InObject(err) {
-			return nil, err
-		}
+	if o.deps.Cache != nil {
+		stored := opentxn.Cached(o.deps.Cache, s.index(), log)
+		o.outside(func() { snapshot, err = stored.ProducersAt(o.ctx, at) })
+	}
+	if err != nil {
+		return nil, tiers.E(fault.ReadKind(err), "open", s.place, "cannot determine the open transactions: %w", err)
 	}
 	return local.LoadProducers(s.place, snapshot, s.now())
 }

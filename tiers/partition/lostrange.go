@@ -253,7 +253,8 @@ func (s *state) uploadWhileOpening(
 }
 
 // StoreLostRange records in the bucket that the offsets of m.Segment are given up, for a partition
-// that has no owner. m provides the identity and the lineage. It returns the rows to register.
+// that has no owner. m provides the identity and the lineage, and may have the producer snapshot before the
+// offsets, whose undecided transactions are aborted. It returns the rows to register.
 func StoreLostRange(ctx context.Context, b remote.Bucket, m remote.SegmentMeta, newID func() tiers.SegmentID) (rows []tiers.RemoteSegment, err error) {
 	return upload.StoreGap(ctx, b, m, newID)
 }

@@ -390,6 +390,9 @@ func (s *state) lead(o opening, uncompared bool) error {
 	if err := s.checkNotNewer(o, uncompared); err != nil {
 		return err
 	}
+	if err := s.adoptOutcomes(o); err != nil {
+		return err
+	}
 	if err := s.local.Assign(s.id.Epoch, s.local.LogEnd()); err != nil { // T6
 		return tiers.E(tiers.StorageFailed, "open", s.place, "add leader epoch %d to the leader epoch checkpoint: %w", s.id.Epoch, err)
 	}
@@ -436,7 +439,7 @@ func (s *state) catchUp(o opening) error {
 	logStart := max(s.authority().Start, s.id.LogStart)
 	resume := plan.ResumeAt(meta.Lineage, logStart, tail.End)
 	truth, from, parted := resume.Truth(), max(logStart, s.local.LocalLogStart()), end
-	agreed := remoteindex.Agree(s.local.Lineage(), meta.Lineage, from, max(from, min(end, tail.End)))
+	agreed := resume.Shared(own, from)
 	if standing == plan.Superseded { // the other copy may never have had the last records of this one
 		parted = agreed
 	}

@@ -230,6 +230,23 @@ func (s *state) endOrphanIn(p ProducerState, epoch tiers.LeaderEpoch) error {
 	return s.local.Sync()
 }
 
+// adoptOutcomes takes the outcomes from an upload that ends where the local log does, like a log that begins there.
+// Readers rely on that: see plan.DiscardedAfter.
+func (s *state) adoptOutcomes(o opening) error {
+	log, end := s.authority().Whole(), s.local.LogEnd()
+	if len(s.local.Producers().Undecided()) == 0 {
+		return nil
+	}
+	if last, _ := s.index().Find(end-1, log); last.Segment.End != end {
+		return nil
+	}
+	uploaded, err := s.producersBefore(o, log, end)
+	if err == nil {
+		s.local.Producers().Decide(uploaded.Outcomes())
+	}
+	return err
+}
+
 // restoreMarkers ends the open transactions whose outcome came from the bucket. While the disk is
 // full, they are left to EndOrphan.
 func (s *state) restoreMarkers() error {

@@ -86,6 +86,8 @@
 //   - R25: A leader whose log is behind the bucket uploads the records that the bucket has lost before
 //     it replaces that log. If it cannot, an accepted loss sets the log aside
 //     (tiers/partition/onlycopies.go).
+//   - R26: A commit marker that an election has discarded exposes no record, and a discarded abort
+//     marker hides no later one (DiscardedAfter, tiers/opentxn).
 //
 // Retention stops at records that are only on disk, because any remote segments after them are
 // newer. It first checks only the oldest segment and the total size, so checking an idle partition

@@ -115,11 +115,9 @@ func (p *Pass) replace(ctx context.Context, units []Unit, size int64, fill batch
 		}
 	}
 	if last := units[len(units)-1].pieces; len(old) > 0 {
-		source, err := p.Reader.OpenSegment(ctx, last[len(last)-1].Segment)
-		if err != nil {
+		if f.Producers, err = p.Reader.ProducersAfter(ctx, last[len(last)-1]); err != nil {
 			return err
 		}
-		f.Producers = source.Producers()
 	}
 	if err := p.Host.Install(ctx, out, f, old); err != nil {
 		return err

@@ -6,8 +6,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"slices"
-	"time"
 
+	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/fault"
 	"github.com/strandline-io/strandline/tiers/internal/view"
@@ -24,12 +24,11 @@ import (
 // A segment that holds the range also has the outcomes of the transactions that are open at its
 // end. They keep its aborted records hidden if the segment with the markers is lost.
 func (rd *Reader) Aborted(ctx context.Context, v *view.View, from, end tiers.Offset) ([]local.AbortedTxn, error) {
-	var found []local.AbortedTxn
-	var last tiers.RemoteSegment
-	var holders [][]byte // the producer snapshots of the segments that hold the range; nil for an unknown one
+	l := lookup{Reader: rd, v: v, from: from, end: end}
 	for p := range v.Index.Pieces(from, v.LocalReadStart(), v.Readable()) {
-		last = p.Segment
+		served := servedEnd(v, p.Segment)
 		if !p.Segment.HasAborted && p.From >= end {
+			l.pass(p, served)
 			continue
 		}
 		s, err := rd.OpenSegment(ctx, p.Segment)
@@ -38,86 +37,43 @@ func (rd *Reader) Aborted(ctx context.Context, v *view.View, from, end tiers.Off
 			if p.From < end || !fault.InObject(err) {
 				return nil, err
 			}
-			if err := rd.checkOutcomes(holders, end, err); err != nil {
+			if err := l.checkOutcomes(ctx, err); err != nil {
 				return nil, err
 			}
-			return mergeAborted(found), nil
+			return mergeAborted(l.found), nil
 		}
-		txns, complete, err := abortedIn(s.meta.TxnIndex, from, end)
+		l.pass(p, served)
+		txns, complete, err := abortedIn(s.meta.TxnIndex, from, end, served)
 		if err != nil {
 			err = tiers.E(tiers.CorruptMessage, "read", remote.MetaKey(p.Segment), "%w", err)
 			rd.Damage.NoteRemoteRead(rd.Latest, p, err)
 			return nil, err
 		}
-		found = append(found, txns...)
+		l.found = append(l.found, txns...)
 		if p.From < end {
-			holders = append(holders, nil)
-			if p.End == p.Segment.End { // otherwise the snapshot includes discarded markers
-				holders[len(holders)-1] = s.meta.Producers
-			}
-			startsLater := func(t local.AbortedTxn) bool { return t.First >= end }
-			found = append(found, slices.DeleteFunc(local.AbortedLater(s.meta.Producers), startsLater)...)
+			l.holders = append(l.holders, s)
+			l.addAbortedLater(s)
 		}
 		if complete {
-			return mergeAborted(found), nil
+			return mergeAborted(l.found), nil
 		}
 	}
-	if err := rd.checkDecided(ctx, v, last, end); err != nil {
+	if err := l.checkDecided(ctx); err != nil {
 		return nil, err
 	}
-	return rd.abortedInTail(v, found, from, end)
+	return rd.abortedInTail(v, l.found, from, end)
 }
 
-// undecidedError means that the outcome of a transaction is unknown. The records before it can still be read.
-type undecidedError struct {
-	error
-	from tiers.Offset
+// servedEnd returns the offset from which an election has discarded the records of seg, or else its end.
+func servedEnd(v *view.View, seg tiers.RemoteSegment) tiers.Offset {
+	_, end := remoteindex.SafeRange(seg, v.Whole())
+	return end
 }
 
-func (e undecidedError) Unwrap() error { return e.error }
-
-// checkOutcomes returns nil if the snapshots have the outcome of every transaction that begins below end, so that the
-// index of a later segment is not needed. Otherwise it returns cause, which is an undecidedError if earlier records
-// can be read.
-func (rd *Reader) checkOutcomes(snapshots [][]byte, end tiers.Offset, cause error) error {
-	first := end
-	for _, snapshot := range snapshots {
-		producers, err := local.LoadProducers(rd.Place, snapshot, time.Time{})
-		if err != nil || len(snapshot) == 0 {
-			return cause
-		}
-		for _, p := range producers.Undecided() {
-			first = min(first, p.OpenFrom)
-		}
-	}
-	if first < end {
-		return undecidedError{cause, first}
-	}
-	return nil
-}
-
-// checkDecided fails if a transaction that begins below end is open at the end of seg, and a hole follows that may
-// have its marker. Only a segment that a recovery or a repair has made can lack such an outcome.
-func (rd *Reader) checkDecided(ctx context.Context, v *view.View, seg tiers.RemoteSegment, end tiers.Offset) error {
-	if seg.End == 0 || !slices.ContainsFunc(v.Holes(), func(h local.Range) bool { return h.From == seg.End }) {
-		return nil
-	}
-	s, err := rd.OpenSegment(ctx, seg)
-	if err != nil {
-		return err
-	}
-	producers, err := local.LoadProducers(rd.Place, s.meta.Producers, time.Time{})
-	if err != nil {
-		return tiers.E(tiers.CorruptMessage, "read", remote.MetaKey(seg), "%w", err)
-	}
-	for _, p := range producers.Undecided() {
-		if p.OpenFrom < end {
-			return undecidedError{tiers.E(tiers.StorageFailed, "read", rd.Place, "the outcome of the transaction at offset "+
-				"%d is unknown, because the records from offset %d on are missing: see `strandline status`",
-				p.OpenFrom, seg.End), p.OpenFrom}
-		}
-	}
-	return nil
+// discardedAt returns what an abort still shows if the log was discarded from an offset at or before its marker: only
+// that the transaction's earlier records are aborted.
+func discardedAt(t local.AbortedTxn, from tiers.Offset) local.AbortedTxn {
+	return local.AbortedTxn{ProducerID: t.ProducerID, First: t.First, Last: from - 1}
 }
 
 // abortedInTail adds the aborted transactions whose markers are on disk or in the WAL to found.
@@ -143,8 +99,8 @@ func (rd *Reader) abortedInTail(
 const txnEntry = 2 + 4*8
 
 // abortedIn returns the entries of a transaction index that overlap [from, end). complete reports
-// that no later index can have an overlapping entry.
-func abortedIn(ix []byte, from, end tiers.Offset) (txns []local.AbortedTxn, complete bool, err error) {
+// that no later index can have an overlapping entry. The segment's records are discarded from served on.
+func abortedIn(ix []byte, from, end, served tiers.Offset) (txns []local.AbortedTxn, complete bool, err error) {
 	if len(ix)%txnEntry != 0 {
 		return nil, false, tiers.E(tiers.CorruptMessage, "read transaction index", "", "the index size of %d bytes is not a multiple of the entry size", len(ix))
 	}
@@ -154,7 +110,10 @@ func abortedIn(ix []byte, from, end tiers.Offset) (txns []local.AbortedTxn, comp
 		}
 		at := func(i int) int64 { return int64(binary.BigEndian.Uint64(ix[2+8*i:])) }
 		t := local.AbortedTxn{ProducerID: at(0), First: tiers.Offset(at(1)), Last: tiers.Offset(at(2)), LastStable: tiers.Offset(at(3))}
-		if t.Last >= from && t.First < end {
+		if t.Last >= served {
+			t = discardedAt(t, served)
+		}
+		if t.Last >= from && t.First < min(end, served) {
 			txns = append(txns, t)
 		}
 		if t.LastStable >= end {

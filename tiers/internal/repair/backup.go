@@ -103,7 +103,7 @@ func (p *Pass) restoreSegment(
 		return err
 	}
 	store := func(like tiers.RemoteSegment, f *local.SegmentFiles) error {
-		f.Producers = got.producers
+		f.Producers = p.outcomes(v).Recorded(got.last, got.producers)
 		if f.Producers == nil {
 			f.Producers = p.producersAt(ctx, v, like)
 		}
@@ -226,9 +226,10 @@ func readMeta(stream io.Reader) (*remote.SegmentMeta, error) {
 // offered is what a stream has of a lost segment. Its checksum includes any discarded end of that segment.
 type offered struct {
 	salvaged
-	run       local.Range // from the first batch that is served to the last
-	flawed    bool        // those batches leave out some offsets, or one is corrupt
-	producers []byte      // the snapshot at the end of run, if it is known
+	run       local.Range         // from the first batch that is served to the last
+	flawed    bool                // those batches leave out some offsets, or one is corrupt
+	producers []byte              // the snapshot at the end of run, if it is known
+	last      tiers.RemoteSegment // whose snapshot that is
 }
 
 // readSegments passes the batches of a stream that belong to row, and begin below served.To, to write. The metadata
@@ -259,7 +260,7 @@ func readSegments(
 			}
 			out.extend(h, b.Bytes())
 			if records.N == 0 && m.Segment.End <= served.To {
-				out.producers = m.Producers
+				out.last, out.producers = m.Segment, m.Producers
 			}
 			if err := write(h, b.Bytes()); err != nil {
 				return out, err

@@ -23,7 +23,7 @@ func (p *Pass) restoreAborts(
 	ctx context.Context, v *view.View, row tiers.RemoteSegment, r *segmentRecords, found salvaged,
 ) error {
 	for _, lost := range found.lost {
-		producers, err := p.producersAtLoss(ctx, v.Without(row.ID), *r, lost.From)
+		producers, err := p.producersIn(ctx, v.Without(row.ID), *r, lost.From)
 		if err != nil {
 			return err
 		}
@@ -34,8 +34,8 @@ func (p *Pass) restoreAborts(
 	return nil
 }
 
-// producersAtLoss returns the producer state at an offset of r, with the outcomes that the segments of v have recorded.
-func (p *Pass) producersAtLoss(
+// producersIn returns the producer state at an offset of r, with the outcomes that the segments of v have recorded.
+func (p *Pass) producersIn(
 	ctx context.Context, v *view.View, r segmentRecords, at tiers.Offset,
 ) (*local.Producers, error) {
 	snapshot, err := p.snapshotBefore(ctx, v, at)

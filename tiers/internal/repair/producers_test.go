@@ -1,10 +1,12 @@
 package repair
 
 import (
+	"context"
 	"testing"
 	"time"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -17,5 +19,34 @@ func TestRepairedSegmentGetsTheProducersAtItsEnd(t *testing.T) {
 	snapshot := p.producersAt(t.Context(), leader.view(), tiers.RemoteSegment{End: 2, Epochs: leader.lineage})
 	if open := checked(local.LoadProducers("", snapshot, time.Time{})).Open(); len(open) != 1 || open[0].OpenFrom != 1 {
 		t.Errorf("the open transactions are %+v, want one from offset 1", open)
+	}
+}
+
+// The replica's disk supplies the records, but no copy has a snapshot at their end.
+func TestRepairReplaysTheProducersThatNoCopyHas(t *testing.T) {
+	disk := newHost(t, 0, data(0, 7, "committed"), marker(1, true), data(2, 7, "open")).disk()
+	replica := func(ctx context.Context, want local.Range) (Page, error) {
+		page, err := disk(ctx, want)
+		page.Producers = nil
+		return page, err
+	}
+	leader := newHost(t, 5)
+	p := &Pass{Cache: remote.NewCache(leader.bucket, remote.CacheOptions{}), Replicas: []Source{replica}}
+	v, row := leader.view(), tiers.RemoteSegment{End: 3, Epochs: leader.lineage}
+	snapshot := checked(p.producersAfter(t.Context(), v, row, absent(v, local.Range{To: 3}, replica)))
+	if open := checked(local.LoadProducers("", snapshot, time.Time{})).Open(); len(open) != 1 || open[0].OpenFrom != 2 {
+		t.Errorf("the open transactions are %+v, want one from offset 2", open)
+	}
+}
+
+// The marker of the first transaction may have been in the gap.
+func TestReplayInsideASegmentPairsNoMarkerAcrossAGap(t *testing.T) {
+	leader := newHost(t, 5)
+	leader.put(t.Context(), tiers.RemoteSegment{End: 5},
+		data(0, 7, "first"), batch.Gap(1, 2, 1), data(2, 8, "other"), data(3, 7, "second"), marker(4, true))
+	p := &Pass{Cache: remote.NewCache(leader.bucket, remote.CacheOptions{})}
+	open := checked(p.producersBefore(t.Context(), leader.view(), 4)).Undecided()
+	if len(open) != 2 || open[0].OpenFrom != 3 || open[1].OpenFrom != 2 {
+		t.Errorf("the open transactions are %+v, want those from offsets 3 and 2", open)
 	}
 }

@@ -6,11 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
-	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/internal/fault"
 	"github.com/strandline-io/strandline/tiers/internal/upload"
 	"github.com/strandline-io/strandline/tiers/internal/view"
@@ -57,31 +54,6 @@ func (p *Pass) fillHole(ctx context.Context, v *view.View, h local.Range) error 
 		}
 		return nil
 	})
-}
-
-// producersBefore returns the producer state of the remote segment that ends at an offset. It is empty without one.
-func (p *Pass) producersBefore(ctx context.Context, v *view.View, at tiers.Offset) (*local.Producers, error) {
-	snapshot, err := p.snapshotBefore(ctx, v, at)
-	if err != nil {
-		return nil, err
-	}
-	return local.LoadProducers(v.Place, snapshot, time.Time{})
-}
-
-// snapshotBefore returns the encoded form of producersBefore, or nil.
-func (p *Pass) snapshotBefore(ctx context.Context, v *view.View, at tiers.Offset) ([]byte, error) {
-	piece, where := v.Index.Find(at-1, v.Whole())
-	if where != remoteindex.Covered || piece.Segment.End != at {
-		return nil, nil
-	}
-	meta, err := p.Cache.Meta(ctx, piece.Segment)
-	switch {
-	case err == nil:
-		return meta.Producers, nil
-	case fault.InObject(err):
-		return nil, nil
-	}
-	return nil, err
 }
 
 // giveUp records the loss of some ranges, which may be none, and then stores their empty batches.
@@ -488,10 +460,9 @@ func (p *Pass) repairRemote(ctx context.Context, v *view.View, row tiers.RemoteS
 func (p *Pass) replace(
 	ctx context.Context, v *view.View, row tiers.RemoteSegment, r segmentRecords, found salvaged, how string,
 ) error {
-	err := r.rewrite(ctx, v, p.NewID(), found, func(_ *local.Cleaned, f *local.SegmentFiles) error {
-		f.Producers = r.producers
-		if !r.replayed || row.End >= v.Files.Start() { // otherwise only an unconfirmed log may have another
-			f.Producers, _ = withOpenTransactions(p.producersAt(ctx, v, row), r.producers)
+	err := r.rewrite(ctx, v, p.NewID(), found, func(_ *local.Cleaned, f *local.SegmentFiles) (err error) {
+		if f.Producers, err = p.producersAfter(ctx, v, row, r); err != nil {
+			return err
 		}
 		return p.giveUp(ctx, v, found.lost, func() error { return p.Upload(ctx, v, row, f) })
 	})
@@ -499,37 +470,4 @@ func (p *Pass) replace(
 		p.repaired(r.offsets, how)
 	}
 	return err
-}
-
-// producersAt returns the producer snapshot at the end of row, or nil if no tier has it.
-func (p *Pass) producersAt(ctx context.Context, v *view.View, row tiers.RemoteSegment) []byte {
-	meta, err := p.Cache.Meta(ctx, row)
-	described := err == nil && meta.Segment.End == row.End // row can be a part of a longer segment
-	if described && v.WAL != nil {                         // it may have outcomes whose markers the local log lacks
-		return meta.Producers
-	}
-	if row.End >= v.Files.Start() && row.End <= v.LocalLogEnd {
-		if snapshot, err := v.Files.Producers(row.End); err == nil {
-			return snapshot
-		}
-	}
-	if described {
-		return meta.Producers
-	}
-	return producersOnDisks(ctx, p.Replicas, row)
-}
-
-// producersOnDisks returns a replica's producer snapshot at the end of row, or nil if none has it.
-func producersOnDisks(ctx context.Context, replicas []Source, row tiers.RemoteSegment) []byte {
-	for _, replica := range replicas {
-		// The last batch shows that the replica has not diverged before the snapshot.
-		last, _ := replica(ctx, local.Range{From: row.End - 1, To: row.End})
-		if h, err := batch.Parse(last.Records); err != nil || h.LeaderEpoch != row.Epochs.Last() {
-			continue
-		}
-		if page, _ := replica(ctx, local.Range{From: row.End, To: row.End}); page.Producers != nil {
-			return page.Producers
-		}
-	}
-	return nil
 }

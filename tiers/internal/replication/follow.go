@@ -10,6 +10,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/internal/upload"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/opentxn"
 	"github.com/strandline-io/strandline/tiers/plan"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -75,7 +76,14 @@ func StartAfterRemote(ctx context.Context, latest view.Source, cache *remote.Cac
 	if err := upload.CheckRange(ctx, cache, x, max(v.LocalLogStart, b.LogStart), end, truth); err != nil {
 		return later("the local log is kept because verifying its remote copies failed: %w", err)
 	}
-	return StartAfter(plan.ResumeInEpoch(seg, meta.Lineage, b.LogStart, b.Epoch, b.EpochEnd), seg, meta), nil
+	resume := plan.ResumeInEpoch(seg, meta.Lineage, b.LogStart, b.Epoch, b.EpochEnd)
+	start := StartAfter(resume, seg, meta)
+	if !resume.UsesProducersOf(seg) { // otherwise its index would lack the abort of a transaction that is open there
+		if start.Producers, err = opentxn.Cached(cache, x, resume.Truth()).ProducersAt(ctx, resume.At); err != nil {
+			return later("read the producers before offset %d: %w", resume.At, err)
+		}
+	}
+	return start, nil
 }
 
 // onlyCopy returns an offset of a follower's log, below end, that the leader has evicted without a

@@ -47,11 +47,18 @@ func (l Gap) Row(seg tiers.RemoteSegment) tiers.RemoteSegment {
 }
 
 // Store passes the segments for a gap to put. before is the producer state at its start. The gap begins with an abort
-// marker for each transaction whose outcome is unknown, because the real marker may have been in it.
+// marker for each transaction whose outcome is unknown, because the real marker may have been in it, and for each that
+// was aborted in it, because the segments with its first records may not show that.
 func (l Gap) Store(before *local.Producers, put func(tiers.RemoteSegment, *local.SegmentFiles) error) error {
 	var records []byte
-	markers, undecided := Gap{l.From, l.From, l.Epoch}, before.Undecided()
-	for _, p := range undecided[:min(int64(len(undecided)), int64(l.End-l.From))] {
+	markers, aborted := Gap{l.From, l.From, l.Epoch}, before.Undecided()
+	for _, o := range before.Outcomes() {
+		if !o.Commit && o.Marker < l.End {
+			p, _ := before.State(o.ProducerID)
+			aborted = append(aborted, p)
+		}
+	}
+	for _, p := range aborted[:min(int64(len(aborted)), int64(l.End-l.From))] {
 		b, err := p.Orphan().Batch(time.UnixMilli(p.LastTimestamp))
 		if err != nil {
 			return err
@@ -74,18 +81,28 @@ func (l Gap) Store(before *local.Producers, put func(tiers.RemoteSegment, *local
 	return put(l.Row(tiers.RemoteSegment{}), l.Files())
 }
 
-// StoreGap uploads segments without records for the offsets of m.Segment, and returns their rows.
+// StoreGap uploads segments without records for the offsets of m.Segment, and returns their rows. m.Producers is the
+// snapshot before those offsets, if there is one.
 func StoreGap(
 	ctx context.Context, b remote.Bucket, m remote.SegmentMeta, newID func() tiers.SegmentID,
 ) (rows []tiers.RemoteSegment, err error) {
 	name := tiers.TopicPartition{Topic: m.TopicName, Partition: m.Segment.Partition.Index}
-	for _, l := range SplitGap(m.Lineage, m.Segment.Base, m.Segment.End) {
-		a := Segment{Row: l.Row(m.Segment), Lineage: m.Lineage.TruncateEnd(l.End), Cluster: m.Cluster, Name: name}
+	before, err := local.LoadProducers(name.String(), m.Producers, time.Time{})
+	if err != nil {
+		return nil, err
+	}
+	put := func(like tiers.RemoteSegment, f *local.SegmentFiles) error {
+		a := Segment{Row: m.Segment, Lineage: m.Lineage.TruncateEnd(like.End), Cluster: m.Cluster, Name: name}
+		a.Row.Base, a.Row.End, a.Row.Epochs, a.Row.MaxTimestamp = like.Base, like.End, like.Epochs, like.MaxTimestamp
 		a.Row.ID, a.Row.State = newID(), tiers.CopyFinished
-		if err := a.Put(ctx, b, l.Files()); err != nil {
+		err := a.Put(ctx, b, f)
+		rows = append(rows, a.Row)
+		return err
+	}
+	for _, l := range SplitGap(m.Lineage, m.Segment.Base, m.Segment.End) {
+		if err := l.Store(before, put); err != nil {
 			return nil, err
 		}
-		rows = append(rows, a.Row)
 	}
 	return rows, nil
 }

@@ -1,0 +1,156 @@
+package read
+
+// Where a segment is lost, the segments before it must show how their transactions have ended. Consumers with
+// read_committed stop before the first one whose outcome is unknown.
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/strandline-io/strandline/remoteindex"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/view"
+	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/opentxn"
+	"github.com/strandline-io/strandline/tiers/remote"
+)
+
+// undecidedError means that the outcome of a transaction is unknown. The records before it can still be read.
+type undecidedError struct {
+	error
+	from tiers.Offset
+}
+
+func (e undecidedError) Unwrap() error { return e.error }
+
+// lookup is the progress of a search for the aborted transactions that overlap [from, end).
+type lookup struct {
+	*Reader
+	v         *view.View
+	from, end tiers.Offset
+
+	found    []local.AbortedTxn
+	holders  []Segment         // those that hold the range
+	last     remoteindex.Piece // the last one that the search has passed
+	diverged bool              // one of those ends with discarded records, which the snapshots include
+}
+
+func (l *lookup) pass(p remoteindex.Piece, served tiers.Offset) {
+	l.last, l.diverged = p, l.diverged || served < p.Segment.End
+}
+
+// addAbortedLater adds the aborts that a segment's snapshot records.
+func (l *lookup) addAbortedLater(s Segment) {
+	served := servedEnd(l.v, s.seg)
+	for _, t := range local.AbortedLater(s.meta.Producers) {
+		if served < s.seg.End {
+			t = discardedAt(t, served)
+		}
+		if t.First < min(l.end, served) {
+			l.found = append(l.found, t)
+		}
+	}
+}
+
+// checkOutcomes returns nil if the outcome of every transaction in the range is known, so that the index of the next
+// segment is not needed. Otherwise it returns cause, which is an undecidedError if earlier records can be read.
+func (l *lookup) checkOutcomes(ctx context.Context, cause error) error {
+	var first tiers.Offset
+	var err error
+	switch {
+	case l.diverged:
+		first, err = l.firstWithoutMarker(ctx)
+	case slices.ContainsFunc(l.holders, func(s Segment) bool { return len(s.meta.Producers) == 0 }):
+		return cause
+	default:
+		first, err = l.firstUndecided(l.holders...)
+	}
+	switch {
+	case err != nil:
+		return cause
+	case first < l.end:
+		return undecidedError{cause, first}
+	}
+	return nil
+}
+
+// checkDecided fails if a hole follows the last piece, and may have the marker of a transaction in the range. Only a
+// segment that a recovery or a repair has made, or whose markers an election has discarded, can lack such an outcome.
+func (l *lookup) checkDecided(ctx context.Context) (err error) {
+	seg := l.last.Segment
+	if seg.End == 0 || !slices.ContainsFunc(l.v.Holes(), func(h local.Range) bool { return h.From == l.last.End }) {
+		return nil
+	}
+	var first tiers.Offset
+	if l.last.End < seg.End {
+		first, err = l.firstWithoutMarker(ctx)
+	} else {
+		var s Segment
+		if s, err = l.OpenSegment(ctx, seg); err == nil {
+			l.addAbortedLater(s) // a later leader may have recorded an abort that the holders lack
+			first, err = l.firstUndecided(s)
+		}
+	}
+	if err != nil || first >= l.end {
+		return err
+	}
+	return undecidedError{tiers.E(tiers.StorageFailed, "read", l.Place, "the outcome of the transaction at offset %d "+
+		"is unknown, because the records from offset %d on are missing: see `strandline status`", first, l.last.End), first}
+}
+
+// firstUndecided returns where the first transaction begins that is open without an outcome at the end of one of the
+// segments, or the end of the range.
+func (l *lookup) firstUndecided(segments ...Segment) (tiers.Offset, error) {
+	first, log := l.end, opentxn.Cached(l.Cache, l.v.Index, l.v.Whole())
+	for _, s := range segments {
+		producers, err := local.LoadProducers(l.Place, log.Recorded(s.seg, s.meta.Producers), time.Time{})
+		if err != nil {
+			return 0, tiers.E(tiers.CorruptMessage, "read", remote.MetaKey(s.seg), "%w", err)
+		}
+		for _, p := range producers.Undecided() {
+			if !l.isAborted(p.ID, max(p.OpenFrom, l.from)) {
+				first = min(first, p.OpenFrom)
+			}
+		}
+	}
+	return first, nil
+}
+
+// firstWithoutMarker is firstUndecided for the served records up to the end of the last piece, where no snapshot
+// applies. It reads batch headers only until the transactions of the range have ended.
+func (l *lookup) firstWithoutMarker(ctx context.Context) (tiers.Offset, error) {
+	open := map[int64]tiers.Offset{}
+	for p := range l.v.Index.Pieces(l.from, l.last.End, l.v.Readable()) {
+		s, err := l.OpenSegment(ctx, p.Segment)
+		if err != nil {
+			return 0, err
+		}
+		pos, h, ok, err := s.find(ctx, p.From)
+		for ; err == nil && ok && h.BaseOffset < p.End; h, ok, err = s.headerAt(ctx, pos) {
+			switch _, known := open[h.ProducerID]; {
+			case h.BaseOffset >= l.end && len(open) == 0:
+				return l.end, nil
+			case h.Control():
+				delete(open, h.ProducerID)
+			case h.BaseOffset < l.end && h.Transactional() && h.Count > 0 && !known && !l.isAborted(h.ProducerID, h.Last()):
+				open[h.ProducerID] = h.BaseOffset
+			}
+			pos += h.Size()
+		}
+		if err != nil {
+			return 0, err
+		}
+	}
+	first := l.end
+	for _, at := range open {
+		first = min(first, at)
+	}
+	return first, nil
+}
+
+func (l *lookup) isAborted(producer int64, o tiers.Offset) bool {
+	return slices.ContainsFunc(l.found, func(t local.AbortedTxn) bool {
+		return t.ProducerID == producer && t.First <= o && o <= t.Last
+	})
+}

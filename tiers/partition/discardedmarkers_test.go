@@ -1,0 +1,98 @@
+package partition
+
+// Markers that the bucket has, or has recorded, and that a later leader's log lacks (R26).
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/strandline-io/strandline/tiers/local"
+)
+
+// writeTransaction appends one record and its marker.
+func (d *driven) writeTransaction(txn Transaction, sequence int32, commit bool) {
+	d.t.Helper()
+	if err := d.together(batchCall(txn, sequence, "a"), markerCall(txn, commit)); err != nil {
+		d.t.Fatal(err)
+	}
+}
+
+func loadProducers(t *testing.T, snapshot []byte) *local.Producers {
+	t.Helper()
+	producers, err := local.LoadProducers("", snapshot, time.Time{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return producers
+}
+
+// discardAnAbort uploads [0,4), whose producer 9 aborts offset 1 with the marker at 3. A later leader replaces the
+// offsets from 2 on by its own marker and a committed transaction of that producer, and uploads those.
+func discardAnAbort(t *testing.T) *driven {
+	t.Helper()
+	w, first := newWorld(t), Transaction{ProducerID: 9, Serial: 1}
+	d := w.drive()
+	d.fill(1)
+	d.together(batchCall(first, 0, "aborted"))
+	d.writeTransaction(first, 1, false)
+	d.roll()
+	d.runAll()
+	w.id.Epoch, w.rows.epoch = 2, 2
+	d.replaceTail(2, 0)
+	d.end()
+	w.restart(func() {})
+	d = w.drive()
+	d.roll()
+	d.together(markerCall(first, false))
+	d.writeTransaction(Transaction{ProducerID: 9, Serial: 2}, 1, true)
+	d.roll()
+	d.runAll()
+	d.dropLocal(5)
+	return d
+}
+
+// Compaction removes the records of these transactions.
+func TestDiscardedAbortCoversNoLaterTransaction(t *testing.T) {
+	d := discardAnAbort(t)
+	got, err := d.reader.Aborted(t.Context(), d.latest(), 0, 5)
+	want := []local.AbortedTxn{{ProducerID: 9, First: 1, Last: 2, LastStable: 3}}
+	if err != nil || !slices.Equal(got, want) {
+		t.Errorf("the aborted transactions are %+v (%v), want %+v", got, err, want)
+	}
+	d.end()
+}
+
+// A rewrite of the served part gets this snapshot.
+func TestProducersBeforeADiscardedEnd(t *testing.T) {
+	d := discardAnAbort(t)
+	v := d.latest()
+	piece, _ := v.Index.Find(0, v.Whole())
+	snapshot, err := d.reader.ProducersAfter(t.Context(), piece)
+	if open := loadProducers(t, snapshot).Undecided(); err != nil || len(open) != 1 || open[0].OpenFrom != 1 {
+		t.Errorf("after %+v, the open transactions are %+v (%v), want one from offset 1", piece, open, err)
+	}
+	d.end()
+}
+
+// The new leader's log ends where the upload does, which has recorded the commit.
+func TestLeaderRepeatsTheCommitThatAnUploadRecords(t *testing.T) {
+	w, txn := newWorld(t), Transaction{ProducerID: 9, Serial: 1}
+	d := w.drive()
+	d.together(batchCall(txn, 0, "a"))
+	d.roll()
+	d.together(markerCall(txn, true))
+	d.runAll()
+	w.id.Epoch, w.rows.epoch = 2, 2
+	d.replaceTail(1, 0)
+	d.end()
+	w.restart(func() {})
+	d = w.drive()
+	d.wantStable(2, 2)
+	request := readAt(0)
+	request.Isolation = ReadCommitted
+	if res, err := d.Read(t.Context(), request); err != nil || len(res.Aborted) != 0 {
+		t.Errorf("the aborted transactions are %v: %v", res.Aborted, err)
+	}
+	d.end()
+}
