@@ -113,6 +113,11 @@ func (g *regeneration) regenerate(ctx context.Context) error {
 		g.metadata[remote.MetaKey(seg)] = encoded
 	}
 	g.report.Note("the metadata of segment [%d,%d) of %s-%d is regenerated from its records: %s", seg.Base, m.Segment.End, g.topic.Name, seg.Partition.Index, f.problem)
+	if len(producers.Undecided()) > 0 {
+		g.report.Note("the transactions that are open at offset %d of %s-%d, from offset %d on, have lost their "+
+			"recorded outcomes: any whose marker is lost too is aborted, even if it was committed",
+			m.Segment.End, g.topic.Name, seg.Partition.Index, producers.FirstUndecided(m.Segment.End))
+	}
 	m.Segment.State, m.Segment.MetaSize = tiers.CopyFinished, int64(len(encoded))
 	f.segment, f.valid, f.corrupt, f.problem, f.lineage, f.name = m.Segment, true, false, "", m.Lineage, m.TopicName
 	return nil

@@ -166,7 +166,7 @@ func (r *run) reconcileSealed(
 		p.Seal.Lost = slices.Concat(p.Seal.Lost, missing)
 	case err != nil && !r.opts.InPlace:
 		r.report.Note("%s-%d stays offline because %v: restore the lost disk, or accept the loss of its gaps with "+
-			"`strandline topic reopen TOPIC --accept-loss`", t.Name, p.Index, err)
+			"`strandline topic reopen %s/%d --accept-loss`", t.Name, p.Index, err, t.Name, p.Index)
 	}
 	var gaps []plan.Range
 	for _, gap := range slices.Concat(missing, lost, within(damaged, b.Missing(b.WAL.End))) {

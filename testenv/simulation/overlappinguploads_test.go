@@ -134,6 +134,24 @@ func TestRebuildReportsABucketWithAGapAsDamaged(t *testing.T) {
 	})
 }
 
+func TestRebuildReportsABucketWithoutItsLastSegmentAsDamaged(t *testing.T) {
+	singleNode.play(t, func(w *world) {
+		w.start()
+		m := w.machines[0]
+		p := w.createOn("t", settings{}, m)
+		w.produce(p, "first")
+		w.uploadAll(p, 1)
+		first := len(w.bucket.Keys(remote.TopicsPrefix))
+		w.produce(p, "last")
+		w.uploadAll(p, 2)
+		w.evictUploaded("t")
+		w.stopNodes(m)
+		w.dropDatabase()
+		w.must(w.bucket.Delete(w.ctx, w.bucket.Keys(remote.TopicsPrefix)[first:]...))
+		w.must(containing(w.applyRecover(recoverOn(m, nil)).Found, "bucket damaged it lacks offsets of 1 partition"))
+	})
+}
+
 func TestSwitchRepairsASegmentThatAnotherOverlaps(t *testing.T) {
 	directed(t, func(w *world, a, b, _ *machine) {
 		p, rows := w.uploadOverlapping(a, b)

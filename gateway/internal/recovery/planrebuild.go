@@ -44,7 +44,7 @@ func (s *Survey) PlanRebuild(c Choice, rep *rebuild.Report) (*Plan, error) {
 	s.addCaveats(p, c, rep)
 	s.addLaterLogs(p, c, rep)
 	s.addUnusable(p, rep)
-	p.noteLackingBucket(rep)
+	p.noteLackingBucket(rep, extents)
 	p.addReport(rep)
 	nodes := replicaNodes(src)
 	if rep.Kept != nil {
@@ -97,7 +97,7 @@ func (s *Survey) addCaveats(p *Plan, c Choice, rep *rebuild.Report) {
 		p.Unknown = append(p.Unknown, "parts of committed transactions, if they had not been uploaded, in "+
 			strings.Join(slices.Compact(transactional), ", "))
 	}
-	if topics := s.incompleteObjectFirst(p, rep); len(topics) > 0 {
+	if topics := s.incompleteTopics(p, rep); len(topics) > 0 {
 		p.Unknown = append(p.Unknown, "parts of any committed transactions that wrote to "+strings.Join(topics, ", "))
 	}
 	if c.InPlace && (s.tailLost || s.Shared) {
@@ -105,8 +105,8 @@ func (s *Survey) addCaveats(p *Plan, c Choice, rep *rebuild.Report) {
 	}
 }
 
-// incompleteObjectFirst returns the object-first topics that are known to have lost records or commits.
-func (s *Survey) incompleteObjectFirst(p *Plan, rep *rebuild.Report) (topics []string) {
+// incompleteTopics returns the topics that are known to have lost records or commits, and may have transactions.
+func (s *Survey) incompleteTopics(p *Plan, rep *rebuild.Report) (topics []string) {
 	incomplete := map[string]bool{}
 	for _, l := range slices.Concat(p.Lost, p.Unconfirmed) {
 		incomplete[l.Topic] = true
@@ -115,7 +115,7 @@ func (s *Survey) incompleteObjectFirst(p *Plan, rep *rebuild.Report) (topics []s
 		incomplete[topic] = true
 	}
 	for _, r := range rep.Partitions {
-		if r.Seal != nil && incomplete[r.Topic] {
+		if (r.Seal != nil || r.Transactional) && incomplete[r.Topic] {
 			topics = append(topics, r.Topic)
 		}
 	}
@@ -123,10 +123,15 @@ func (s *Survey) incompleteObjectFirst(p *Plan, rep *rebuild.Report) (topics []s
 }
 
 // noteLackingBucket corrects the finding about a bucket that only the rebuild has found incomplete.
-func (p *Plan) noteLackingBucket(rep *rebuild.Report) {
-	lacking := 0
+func (p *Plan) noteLackingBucket(rep *rebuild.Report, extents []extent) {
+	lacking, gens := 0, map[tiers.PartitionID]tiers.HistoryGen{}
+	for _, e := range extents {
+		gens[e.id] = e.gen
+	}
 	for _, r := range rep.Partitions {
-		if len(r.Gaps) > 0 || slices.ContainsFunc(r.Problems, func(q rebuild.Problem) bool { return q.Loss }) {
+		id := tiers.PartitionID{Topic: r.ID, Index: r.Index}
+		lacksEnd := rep.LostTail(id, gens[id]) > r.LogEnd // in place, that is no gap of the report
+		if lacksEnd || len(r.Gaps) > 0 || slices.ContainsFunc(r.Problems, func(q rebuild.Problem) bool { return q.Loss }) {
 			lacking++
 		}
 	}
