@@ -13,6 +13,7 @@ import (
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/opentxn"
 	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/plan"
@@ -40,11 +41,12 @@ func (r *run) reconcileGaps(t *control.Topic, p *control.Partition, res *plan.Ju
 // storeLost writes the accepted losses to the bucket, where later rebuilds find them.
 func (r *run) storeLost(ctx context.Context) error {
 	for _, m := range r.lost {
-		log, err := r.transactions(m.Segment)
+		log, err := r.openTxns(m.Segment)
 		if err != nil {
 			return err
 		}
-		if m.Producers, err = log.ProducersAt(ctx, m.Segment.Base); err != nil {
+		gap := local.Range{From: m.Segment.Base, To: m.Segment.End}
+		if m.Producers, err = log.BeforeGap(ctx, gap); err != nil {
 			return unavailable(r.bucket, err)
 		}
 		m.Cluster = r.state.Cluster
@@ -59,8 +61,8 @@ func (r *run) storeLost(ctx context.Context) error {
 	return err
 }
 
-// transactions returns what the finished segments of seg's log show about its open transactions.
-func (r *run) transactions(seg tiers.RemoteSegment) (opentxn.Log, error) {
+// openTxns returns what the finished segments of seg's log show about its open transactions.
+func (r *run) openTxns(seg tiers.RemoteSegment) (opentxn.Log, error) {
 	var rows []tiers.RemoteSegment
 	for _, s := range r.state.Segments {
 		if s.Partition == seg.Partition && s.Gen == seg.Gen && s.State == tiers.CopyFinished {

@@ -46,7 +46,7 @@ func (r *run) repeatUpload(ctx context.Context, p repeat, body remote.Body) erro
 	if err = cmp.Or(err, damage); err != nil {
 		return err
 	}
-	log, err := r.transactions(p.source)
+	log, err := r.openTxns(p.source)
 	if err != nil {
 		return err
 	}

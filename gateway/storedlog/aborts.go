@@ -3,15 +3,19 @@ package storedlog
 import (
 	"cmp"
 	"context"
+	"errors"
+	"math"
 	"slices"
 	"sort"
 	"time"
 
+	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/opentxn"
 	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/scanner"
 )
 
 // aborts has the offsets of each producer's aborted transactions, disjoint and in order.
@@ -45,8 +49,8 @@ func (l *Log) aborts(ctx context.Context) (aborts, error) {
 	}
 	all := slices.Clone(l.Aborted)
 	for p := range l.Pieces(0, l.segmentsEnd()) {
-		if _, continues := l.pieceAt(p.End); !continues && p.End < l.segmentsEnd() {
-			open, err := l.abortedAt(ctx, p.End)
+		if gap, ok := l.gapAt(p.End); ok {
+			open, err := l.abortedBefore(ctx, gap)
 			if err != nil {
 				return nil, err
 			}
@@ -70,11 +74,21 @@ func (l *Log) aborts(ctx context.Context) (aborts, error) {
 	return l.markers, nil
 }
 
-// abortedAt returns the transactions that are open before a gap, unless they are known to be committed. They count as
-// aborted, as they do once the loss is accepted.
-func (l *Log) abortedAt(ctx context.Context, gap tiers.Offset) (out []local.AbortedTxn, _ error) {
-	stored := opentxn.Log{Bucket: l.Bucket, Meta: l.Meta, Find: l.pieceAt, Lineage: l.Truth.Lineage}
-	snapshot, err := stored.ProducersAt(ctx, gap)
+// gapAt returns the offsets from the end of a piece on that no segment has. The markers after the last segment of a
+// classic log are missing too, whereas those after a range of the trash are in the live log.
+func (l *Log) gapAt(at tiers.Offset) (gap local.Range, ok bool) {
+	gap = local.Range{From: at, To: math.MaxInt64}
+	if next, found := l.pieceFrom(at); found {
+		gap.To = next.From
+		return gap, gap.To > at && at < l.segmentsEnd()
+	}
+	return gap, at < l.segmentsEnd() || l.Index != nil && l.WAL == nil
+}
+
+// abortedBefore returns the transactions that are open before a gap, unless they are known to be committed. They count
+// as aborted, as they do once the loss is accepted.
+func (l *Log) abortedBefore(ctx context.Context, gap local.Range) (out []local.AbortedTxn, _ error) {
+	snapshot, err := l.openTxns().BeforeGap(ctx, gap)
 	if err != nil {
 		return nil, err
 	}
@@ -84,8 +98,45 @@ func (l *Log) abortedAt(ctx context.Context, gap tiers.Offset) (out []local.Abor
 	}
 	for _, p := range producers.Open() {
 		if !p.Committed {
-			out = append(out, local.AbortedTxn{ProducerID: p.ID, First: p.OpenFrom, Last: gap - 1})
+			out = append(out, local.AbortedTxn{ProducerID: p.ID, First: p.OpenFrom, Last: gap.From - 1})
 		}
 	}
 	return out, nil
+}
+
+// ownAborts returns what the aborts in a segment's index and snapshot show in this log.
+func (l *Log) ownAborts(ctx context.Context, seg tiers.RemoteSegment, named []local.AbortedTxn) (aborts, error) {
+	served := seg.End
+	if l.Index != nil {
+		_, served = remoteindex.SafeRange(seg, l.Truth)
+	}
+	all, err := l.openTxns().Aborts(ctx, seg, served, named)
+	return newAborts(all), err
+}
+
+func (l *Log) openTxns() opentxn.Log {
+	return opentxn.Log{Bucket: l.Bucket, Meta: l.Meta, Find: l.pieceAt, Lineage: l.Truth.Lineage, Scan: l.scan}
+}
+
+// scan visits the batches of the segments that overlap some offsets, up to the first gap.
+func (l *Log) scan(ctx context.Context, offsets local.Range, visit func(batch.Batch) error) error {
+	for p := range l.Pieces(offsets.From, offsets.To) {
+		if p.From > offsets.From {
+			break
+		}
+		err := scanner.Open(ctx, l.Bucket, p.Segment).Batches(func(b batch.Batch) error {
+			switch {
+			case b.BaseOffset >= p.End:
+				return errPieceEnds
+			case b.Next() <= p.From:
+				return nil
+			}
+			return visit(b)
+		})
+		if err != nil && !errors.Is(err, errPieceEnds) {
+			return err
+		}
+		offsets.From = p.End
+	}
+	return nil
 }

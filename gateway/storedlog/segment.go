@@ -44,7 +44,10 @@ func (l *Log) readPiece(ctx context.Context, p remoteindex.Piece, visit func(bat
 	if err != nil {
 		return corrupt(remote.MetaKey(p.Segment), err)
 	}
-	own := newAborts(append(txns, local.AbortedLater(m.Producers)...))
+	own, err := l.ownAborts(ctx, p.Segment, append(txns, local.AbortedLater(m.Producers)...))
+	if err != nil {
+		return err
+	}
 	seg := p.Segment
 	seg.Size = m.Segment.Size
 	err = scanner.New(ctx, l.Bucket, seg, m).Batches(func(b batch.Batch) error {

@@ -13,6 +13,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/rebuild"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
+	owner "github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -26,17 +27,15 @@ type discardedCommit struct {
 // discardACommit leaves b leading, without local records. Offset 1 is in a transaction, which a has committed at offset
 // 3, and b has aborted there. It returns b's upload of that marker.
 func (w *world) discardACommit(a, b *machine, layout discardedCommit) (*partition, tiers.RemoteSegment) {
-	p := w.createOn("t", settings{"min.insync.replicas": "1", "strandline.merge": "never", "retention.ms": "-1"}, a, b)
-	pr, other := w.patientProducer(), w.patientProducerOf("other")
-	w.produce(p, "v0")
-	pr.begin(true, p)
+	p, pr := w.beginAtOffset1(true, a, b)
+	other := w.patientProducerOf("other")
 	if layout.oldRolls {
-		w.must(w.awaitLeader(p).Roll(w.ctx))
+		a.rollOwn()
 	}
-	w.must(checked(b.broker().Owner("t", 0))(w).Roll(w.ctx))
+	b.rollOwn()
 	w.produce(p, "v2")
 	if layout.newRolls {
-		w.must(checked(b.broker().Owner("t", 0))(w).Roll(w.ctx))
+		b.rollOwn()
 	}
 	w.stopNodes(b)
 	w.endAt(p, pr, true, 3)
@@ -45,21 +44,54 @@ func (w *world) discardACommit(a, b *machine, layout discardedCommit) (*partitio
 	if layout.oldRolls {
 		w.awaitEqual("the upload", func() any { return w.awaitLeader(p).View().RemoteEnd }, 2)
 	}
-	w.failOver(p, b, a)
-	w.sleep(5 * time.Minute) // for the decisions that a may have saved
-	w.awaitEqual("the abort", func() any { return w.awaitLeader(p).View().LastStable }, 4)
+	w.failOverAndAbort(p, b, a)
 	if layout.uploaded {
 		w.failOver(p, a, b)
 		w.uploadAll(p, 6)
 		w.failOver(p, b, a)
 	}
 	w.uploadAll(p, 4)
-	rows := checked(w.database.Load().Segments(w.ctx, p.id(), 1))(w)
-	i := slices.IndexFunc(rows, func(row tiers.RemoteSegment) bool { return row.End == 4 })
+	marker := w.rowEndingAt(p, 4)
 	w.produce(p, "v4")
 	b.upload(p)
 	b.evictAll(p)
-	return p, rows[i]
+	return p, marker
+}
+
+// beginAtOffset1 creates a topic with one plain record, and one of a transaction that stays open.
+func (w *world) beginAtOffset1(mayCommit bool, replicas ...*machine) (*partition, *txnProducer) {
+	configs := settings{"min.insync.replicas": "1", "strandline.merge": "never", "retention.ms": "-1"}
+	p, pr := w.createOn("t", configs, replicas...), w.patientProducer()
+	w.produce(p, "v0")
+	pr.begin(mayCommit, p)
+	return p, pr
+}
+
+func (m *machine) rollOwn() { m.w.must(checked(m.broker().Owner("t", 0))(m.w).Roll(m.w.ctx)) }
+
+// failOverAndAbort elects a replica whose log ends at offset 3, and waits until it has aborted the open transaction.
+func (w *world) failOverAndAbort(p *partition, to, from *machine) {
+	w.failOver(p, to, from)
+	w.sleep(5 * time.Minute) // for the decisions that the other node may have saved
+	w.awaitEqual("the abort", func() any { return w.awaitLeader(p).View().LastStable }, 4)
+}
+
+func (w *world) rowEndingAt(p *partition, end tiers.Offset) tiers.RemoteSegment {
+	rows := checked(w.database.Load().Segments(w.ctx, p.id(), 1))(w)
+	return rows[slices.IndexFunc(rows, func(row tiers.RemoteSegment) bool { return row.End == end })]
+}
+
+// wantRestored checks the offsets that a restore from the bucket takes for committed.
+func (w *world) wantRestored(want ...tiers.Offset) {
+	log := checked(checked(rebuild.Read(w.ctx, w.bucket.Clone(), rebuild.ReadOptions{}))(w).Topics())(w)["t"].Logs[0]
+	var offsets []tiers.Offset
+	w.must(log.Read(w.ctx, 0, log.Truth.Bound, func(b batch.Batch, committed bool) error {
+		if committed {
+			offsets = append(offsets, b.BaseOffset)
+		}
+		return nil
+	}))
+	w.equal(offsets, want)
 }
 
 // endAt ends a transaction, and waits for its marker.
@@ -128,14 +160,87 @@ func TestDiscardedCommitExposesNoRecordAfterARebuildAcceptsALoss(t *testing.T) {
 func TestDiscardedCommitExposesNoRecordToARestore(t *testing.T) {
 	eachDiscardedCommit(t, func(w *world, _ *partition, marker tiers.RemoteSegment) {
 		w.loseSegment(marker)
-		topics := checked(checked(rebuild.Read(w.ctx, w.bucket, rebuild.ReadOptions{}))(w).Topics())(w)
-		var offsets []tiers.Offset
-		w.must(topics["t"].Logs[0].Read(w.ctx, 0, 5, func(b batch.Batch, committed bool) error {
-			if committed {
-				offsets = append(offsets, b.BaseOffset)
+		w.wantRestored(0, 2, 4)
+	})
+}
+
+// The bucket ends with b's upload of offset 2, whose snapshot records the abort.
+func TestDiscardedCommitExposesNoRecordAtTheEndOfTheBucket(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p, marker := w.discardACommit(a, b, discardedCommit{oldRolls: true, newRolls: true})
+		w.loseSegment(w.rowEndingAt(p, 5))
+		w.loseSegment(marker)
+		w.wantRestored(0, 2)
+	})
+}
+
+// b aborts the transaction and uploads that, and a's election then restores the commit.
+func TestRestoredCommitOutweighsAnUploadedAbort(t *testing.T) {
+	for _, rolls := range []bool{false, true} {
+		directed(t, func(w *world, a, b, _ *machine) {
+			p, pr := w.beginAtOffset1(true, a, b)
+			w.produce(p, "v2")
+			if rolls {
+				b.rollOwn()
 			}
-			return nil
-		}))
-		w.equal(offsets, []tiers.Offset{0, 2, 4})
+			w.stopNodes(b)
+			w.endAt(p, pr, true, 3)
+			w.failOverAndAbort(p, b, a)
+			w.uploadAll(p, 4)
+			w.failOver(p, a, b)
+			w.produce(p, "v4")
+			w.uploadAll(p, 5)
+			a.evictAll(p)
+			w.wantCommitted(0, 1, 2, 4)
+			w.wantRestored(0, 1, 2, 4)
+		})
+	}
+}
+
+// b begins at offset 3 with an empty disk, and repeats the commit there. Only the segment before that is lost.
+func TestRepeatedCommitOutlastsAnEarlierGap(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p, pr := w.beginAtOffset1(true, a, b)
+		a.rollOwn()
+		w.produce(p, "v2")
+		a.rollOwn()
+		w.stopNodes(b)
+		w.endAt(p, pr, true, 3)
+		w.awaitEqual("the upload", func() any { return w.awaitLeader(p).View().RemoteEnd }, 3)
+		w.wipeNodes(b)
+		w.failOver(p, b, a)
+		w.produce(p, "v4")
+		w.uploadAll(p, 5)
+		w.loseSegment(w.rowEndingAt(p, 3))
+		w.wantRestored(0, 1, 4)
+		w.rebuildEverything(gateway.RebuildDeps{AcceptLoss: true})
+		w.awaitLeader(p)
+		w.wantCommitted(0, 1, 4)
+	})
+}
+
+// a has recorded an abort at offset 5. The producer commits offset 4 after b's own abort, which is then lost.
+func TestDiscardedAbortBeyondAGapHidesNoLaterTransaction(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p, pr := w.beginAtOffset1(false, a, b)
+		a.rollOwn()
+		b.rollOwn()
+		w.produce(p, "v2")
+		w.stopNodes(b)
+		w.produce(p, "discarded", "discarded too")
+		w.endAt(p, pr, false, 5)
+		w.awaitEqual("the upload", func() any { return w.awaitLeader(p).View().RemoteEnd }, 2)
+		w.failOverAndAbort(p, b, a)
+		w.uploadAll(p, 4)
+		pr.begin(true, p)
+		w.endAt(p, pr, true, 5)
+		w.uploadAll(p, 6)
+		w.loseSegment(w.rowEndingAt(p, 4))
+		w.rebuildEverything(gateway.RebuildDeps{AcceptLoss: true})
+		located := checked(w.awaitLeader(p).Locate(w.ctx, owner.ReadRequest{
+			Isolation: owner.ReadCommitted, CurrentEpoch: tiers.NoEpoch, FetchedEpoch: tiers.NoEpoch, MaxBytes: 1 << 20,
+		}))(w)
+		w.require(len(located.Aborted) == 1 && located.Aborted[0].Last == 2, "the aborts are %+v", located.Aborted)
+		w.wantCommitted(0, 4)
 	})
 }

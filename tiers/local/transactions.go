@@ -230,7 +230,7 @@ func (p *Producers) Decide(outcomes []Outcome) {
 	}
 }
 
-// Undecide reverts Decide.
+// Undecide makes the outcomes of those producers unknown.
 func (p *Producers) Undecide(outcomes []Outcome) {
 	for _, o := range outcomes {
 		if one := p.byID[o.ProducerID]; one != nil {

@@ -4,9 +4,11 @@ package partition
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/local"
 )
 
@@ -95,4 +97,41 @@ func TestLeaderRepeatsTheCommitThatAnUploadRecords(t *testing.T) {
 		t.Errorf("the aborted transactions are %v: %v", res.Aborted, err)
 	}
 	d.end()
+}
+
+// The first leader has recorded an abort at offset 5. The second has its own at 3, which compaction removes in the end.
+func TestCompactionKeepsTheTransactionAfterADiscardedAbort(t *testing.T) {
+	onTier(t, "remote", func(r *cleanRig) {
+		ctx := r.t.Context()
+		r.config.Local.SegmentBytes = 1 << 20
+		r.restart()
+		big := strings.Repeat("x", 600<<10) // so that compaction does not join the segments
+		mark := func(serial int32, commit bool) {
+			c := markerCall(Transaction{ProducerID: 9, Serial: serial}, commit)
+			c.done = make(chan struct{})
+			r.must(r.o.do(ctx, "append", func(s *state) { s.onAppend([]*appendCall{c}, r.o.commitOverlapped) }))
+			r.must(c.err)
+		}
+		r.write("a=" + big)
+		r.writeAs(batch.Builder{ProducerID: 9, Transactional: true}, "t=aborted")
+		r.must(r.o.Roll(ctx))
+		r.write("b=" + big + " x=1 y=1")
+		mark(1, false)
+		r.must(r.o.CopyAll(ctx))
+		r.must(r.o.do(ctx, "truncate", func(s *state) { r.must(s.local.TruncateTo(3)) }))
+		r.id.Epoch, r.rows.epoch = 2, 2
+		r.restart()
+		mark(1, false)
+		r.writeAs(batch.Builder{ProducerID: 9, Transactional: true, BaseSequence: 1}, "t2=committed")
+		mark(2, true)
+		r.write("| c=1 |")
+		for range 4 {
+			r.compact()
+			time.Sleep(2 * time.Hour)
+			r.write("c=2 |")
+		}
+		if !slices.ContainsFunc(r.records(), func(rec batch.Record) bool { return rec.Offset == 4 }) {
+			r.t.Error("the committed record at offset 4 is gone")
+		}
+	})
 }

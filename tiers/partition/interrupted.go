@@ -172,7 +172,7 @@ func (s *state) completeObjects(o opening, row tiers.RemoteSegment) (_ tiers.Rem
 		return row, others.err
 	}
 	log := remoteindex.Truth{Lineage: seg.Lineage, Start: s.id.LogStart, Bound: row.End}
-	producers, err := s.producersBefore(o, log, row.Base)
+	producers, err := s.producersBefore(o, log, row.Base, noLimit)
 	if err == nil {
 		o.outside(func() { err = seg.Describe(o.ctx, bucket, producers) })
 	}

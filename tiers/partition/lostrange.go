@@ -197,7 +197,7 @@ func (s *state) uploadLoss(o opening, r local.Range) error {
 
 // uploadGap stores the empty batch of a gap, after the abort markers of the transactions that are open before it.
 func (s *state) uploadGap(o opening, gap upload.Gap) error {
-	before, err := s.producersBefore(o, s.authority().Whole(), gap.From)
+	before, err := s.producersBefore(o, s.authority().Whole(), gap.From, gap.End)
 	if err != nil {
 		return err
 	}

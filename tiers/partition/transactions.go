@@ -231,7 +231,7 @@ func (s *state) endOrphanIn(p ProducerState, epoch tiers.LeaderEpoch) error {
 }
 
 // adoptOutcomes takes the outcomes from an upload that ends where the local log does, like a log that begins there.
-// Readers rely on that: see plan.DiscardedAfter.
+// Readers rely on that: see plan.LaterMarkers.
 func (s *state) adoptOutcomes(o opening) error {
 	log, end := s.authority().Whole(), s.local.LogEnd()
 	if len(s.local.Producers().Undecided()) == 0 {
@@ -240,7 +240,7 @@ func (s *state) adoptOutcomes(o opening) error {
 	if last, _ := s.index().Find(end-1, log); last.Segment.End != end {
 		return nil
 	}
-	uploaded, err := s.producersBefore(o, log, end)
+	uploaded, err := s.producersBefore(o, log, end, noLimit)
 	if err == nil {
 		s.local.Producers().Decide(uploaded.Outcomes())
 	}

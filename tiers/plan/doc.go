@@ -87,7 +87,7 @@
 //     it replaces that log. If it cannot, an accepted loss sets the log aside
 //     (tiers/partition/onlycopies.go).
 //   - R26: A commit marker that an election has discarded exposes no record, and a discarded abort
-//     marker hides no later one (DiscardedAfter, tiers/opentxn).
+//     marker hides no committed one (markers.go, tiers/opentxn).
 //
 // Retention stops at records that are only on disk, because any remote segments after them are
 // newer. It first checks only the oldest segment and the total size, so checking an idle partition

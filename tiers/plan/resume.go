@@ -48,21 +48,6 @@ func (r Resume) Shared(local LocalLog, from tiers.Offset) tiers.Offset {
 // A snapshot describes the end of its segment only.
 func (r Resume) UsesProducersOf(seg tiers.RemoteSegment) bool { return seg.End == r.At }
 
-// DiscardedAfter returns the offset after seg from which a later leader has replaced the log of seg's uploader. ok is
-// false if there is none, or if that leader began at the end of an earlier leader's upload. It has then repeated the
-// markers whose outcomes the upload records. find returns the piece that serves an offset.
-func DiscardedAfter(
-	seg tiers.RemoteSegment, lineage tiers.Lineage, find func(tiers.Offset) (remoteindex.Piece, bool),
-) (from tiers.Offset, ok bool) {
-	i := slices.IndexFunc(lineage, func(e tiers.EpochStart) bool { return e.Epoch > seg.CopierEpoch })
-	if i < 0 || lineage[i].Start <= seg.End {
-		return 0, false
-	}
-	later := lineage[i]
-	before, found := find(later.Start - 1)
-	return later.Start, !found || before.Segment.End != later.Start || before.Segment.CopierEpoch >= later.Epoch
-}
-
 // LineageOf derives the lineage from start on from the rows of finished segments, for a log whose
 // newest metadata object is lost. Where segments overlap, the later epoch wins.
 //

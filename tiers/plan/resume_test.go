@@ -4,7 +4,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -29,33 +28,6 @@ func TestResumeInEpoch(t *testing.T) {
 		}
 		if truth := r.Truth(); truth.Start != 5 || truth.Bound != c.at {
 			t.Errorf("%s: required range %+v", c.name, truth)
-		}
-	}
-}
-
-// The leader of epoch 1 has uploaded [0,10).
-func TestDiscardedAfter(t *testing.T) {
-	seg := tiers.RemoteSegment{End: 10, CopierEpoch: 1}
-	for name, test := range map[string]struct {
-		next      tiers.EpochStart
-		before    tiers.RemoteSegment // serves the offset before next
-		discarded bool
-	}{
-		"the same leader":               {next: tiers.EpochStart{Epoch: 1, Start: 5}},
-		"a leader from its end":         {next: tiers.EpochStart{Epoch: 2, Start: 10}},
-		"a leader after lost offsets":   {tiers.EpochStart{Epoch: 2, Start: 12}, tiers.RemoteSegment{}, true},
-		"a leader after another upload": {tiers.EpochStart{Epoch: 2, Start: 12}, tiers.RemoteSegment{End: 12}, false},
-		"a leader inside a segment":     {tiers.EpochStart{Epoch: 2, Start: 12}, tiers.RemoteSegment{End: 13}, true},
-		"a leader after its own upload": {
-			tiers.EpochStart{Epoch: 2, Start: 12}, tiers.RemoteSegment{End: 12, CopierEpoch: 2}, true,
-		},
-	} {
-		find := func(tiers.Offset) (remoteindex.Piece, bool) {
-			return remoteindex.Piece{Segment: test.before}, test.before.End > 0
-		}
-		from, discarded := DiscardedAfter(seg, tiers.Lineage{{}, test.next}, find)
-		if discarded != test.discarded || discarded && from != test.next.Start {
-			t.Errorf("%s: got %d, %t", name, from, discarded)
 		}
 	}
 }

@@ -49,10 +49,11 @@ func (rd *Reader) Aborted(ctx context.Context, v *view.View, from, end tiers.Off
 			rd.Damage.NoteRemoteRead(rd.Latest, p, err)
 			return nil, err
 		}
-		l.found = append(l.found, txns...)
 		if p.From < end {
-			l.holders = append(l.holders, s)
-			l.addAbortedLater(s)
+			l.holders, txns = append(l.holders, s), append(txns, local.AbortedLater(s.meta.Producers)...)
+		}
+		if err := l.add(ctx, p.Segment, txns); err != nil {
+			return nil, err
 		}
 		if complete {
 			return mergeAborted(l.found), nil
@@ -68,12 +69,6 @@ func (rd *Reader) Aborted(ctx context.Context, v *view.View, from, end tiers.Off
 func servedEnd(v *view.View, seg tiers.RemoteSegment) tiers.Offset {
 	_, end := remoteindex.SafeRange(seg, v.Whole())
 	return end
-}
-
-// discardedAt returns what an abort still shows if the log was discarded from an offset at or before its marker: only
-// that the transaction's earlier records are aborted.
-func discardedAt(t local.AbortedTxn, from tiers.Offset) local.AbortedTxn {
-	return local.AbortedTxn{ProducerID: t.ProducerID, First: t.First, Last: from - 1}
 }
 
 // abortedInTail adds the aborted transactions whose markers are on disk or in the WAL to found.
@@ -99,7 +94,7 @@ func (rd *Reader) abortedInTail(
 const txnEntry = 2 + 4*8
 
 // abortedIn returns the entries of a transaction index that overlap [from, end). complete reports
-// that no later index can have an overlapping entry. The segment's records are discarded from served on.
+// that no later index can have an overlapping entry. No marker from served on shows that, since it is discarded.
 func abortedIn(ix []byte, from, end, served tiers.Offset) (txns []local.AbortedTxn, complete bool, err error) {
 	if len(ix)%txnEntry != 0 {
 		return nil, false, tiers.E(tiers.CorruptMessage, "read transaction index", "", "the index size of %d bytes is not a multiple of the entry size", len(ix))
@@ -110,13 +105,10 @@ func abortedIn(ix []byte, from, end, served tiers.Offset) (txns []local.AbortedT
 		}
 		at := func(i int) int64 { return int64(binary.BigEndian.Uint64(ix[2+8*i:])) }
 		t := local.AbortedTxn{ProducerID: at(0), First: tiers.Offset(at(1)), Last: tiers.Offset(at(2)), LastStable: tiers.Offset(at(3))}
-		if t.Last >= served {
-			t = discardedAt(t, served)
-		}
-		if t.Last >= from && t.First < min(end, served) {
+		if t.Last >= from && t.First < end {
 			txns = append(txns, t)
 		}
-		if t.LastStable >= end {
+		if t.LastStable >= end && t.Last < served {
 			return txns, true, nil
 		}
 	}

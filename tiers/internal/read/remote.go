@@ -16,7 +16,6 @@ import (
 	"github.com/strandline-io/strandline/tiers/internal/fault"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
-	"github.com/strandline-io/strandline/tiers/opentxn"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -266,29 +265,12 @@ func (s Segment) ReadDirect(ctx context.Context, dst []byte, pos int64) error {
 	return nil
 }
 
-// ProducersAfter returns the producer snapshot at the end of a piece, for a segment that replaces it.
-func (rd *Reader) ProducersAfter(ctx context.Context, p remoteindex.Piece) ([]byte, error) {
-	s, err := rd.OpenSegment(ctx, p.Segment)
-	if err != nil {
-		return nil, err
-	}
-	v := rd.Latest()
-	if v.Err != nil {
-		return nil, v.Err
-	}
-	log := opentxn.Cached(rd.Cache, v.Index, v.Whole())
-	if p.End < p.Segment.End {
-		return log.ProducersAt(ctx, p.End)
-	}
-	return log.Recorded(p.Segment, s.meta.Producers), nil
-}
-
 // Validated reports whether every batch header is known to have the max timestamp of its records.
 func (s Segment) Validated() bool { return s.meta.Validated }
 
 // AbortedIn returns the aborted transactions whose markers the segment has in [from, end).
 func (s Segment) AbortedIn(from, end tiers.Offset) ([]local.AbortedTxn, error) {
-	txns, _, err := abortedIn(s.meta.TxnIndex, from, view.NoLimit, view.NoLimit)
+	txns, _, err := abortedIn(s.meta.TxnIndex, from, view.NoLimit, end)
 	return slices.DeleteFunc(txns, func(t local.AbortedTxn) bool { return t.Last >= end }), err
 }
 

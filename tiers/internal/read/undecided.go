@@ -12,7 +12,6 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
-	"github.com/strandline-io/strandline/tiers/opentxn"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -31,26 +30,24 @@ type lookup struct {
 	from, end tiers.Offset
 
 	found    []local.AbortedTxn
-	holders  []Segment         // those that hold the range
-	last     remoteindex.Piece // the last one that the search has passed
-	diverged bool              // one of those ends with discarded records, which the snapshots include
+	holders  []Segment         // the segments that hold the range
+	last     remoteindex.Piece // the last piece that the search has passed
+	diverged bool              // it has passed a segment whose snapshot includes discarded records
 }
 
 func (l *lookup) pass(p remoteindex.Piece, served tiers.Offset) {
 	l.last, l.diverged = p, l.diverged || served < p.Segment.End
 }
 
-// addAbortedLater adds the aborts that a segment's snapshot records.
-func (l *lookup) addAbortedLater(s Segment) {
-	served := servedEnd(l.v, s.seg)
-	for _, t := range local.AbortedLater(s.meta.Producers) {
-		if served < s.seg.End {
-			t = discardedAt(t, served)
-		}
-		if t.First < min(l.end, served) {
-			l.found = append(l.found, t)
-		}
+// add adds the aborts that a segment names, as far as they hold in the surviving history.
+func (l *lookup) add(ctx context.Context, seg tiers.RemoteSegment, named []local.AbortedTxn) error {
+	named = slices.DeleteFunc(named, func(t local.AbortedTxn) bool { return t.First >= l.end })
+	if len(named) == 0 {
+		return nil
 	}
+	aborts, err := l.openTxns(l.v).Aborts(ctx, seg, servedEnd(l.v, seg), named)
+	l.found = append(l.found, aborts...)
+	return err
 }
 
 // checkOutcomes returns nil if the outcome of every transaction in the range is known, so that the index of the next
@@ -77,20 +74,24 @@ func (l *lookup) checkOutcomes(ctx context.Context, cause error) error {
 
 // checkDecided fails if a hole follows the last piece, and may have the marker of a transaction in the range. Only a
 // segment that a recovery or a repair has made, or whose markers an election has discarded, can lack such an outcome.
-func (l *lookup) checkDecided(ctx context.Context) (err error) {
+func (l *lookup) checkDecided(ctx context.Context) error {
 	seg := l.last.Segment
 	if seg.End == 0 || !slices.ContainsFunc(l.v.Holes(), func(h local.Range) bool { return h.From == l.last.End }) {
 		return nil
+	}
+	s, err := l.OpenSegment(ctx, seg)
+	if err != nil {
+		return err
+	}
+	// A later leader may have recorded an abort that the holders lack.
+	if err := l.add(ctx, seg, local.AbortedLater(s.meta.Producers)); err != nil {
+		return err
 	}
 	var first tiers.Offset
 	if l.last.End < seg.End {
 		first, err = l.firstWithoutMarker(ctx)
 	} else {
-		var s Segment
-		if s, err = l.OpenSegment(ctx, seg); err == nil {
-			l.addAbortedLater(s) // a later leader may have recorded an abort that the holders lack
-			first, err = l.firstUndecided(s)
-		}
+		first, err = l.firstUndecided(s)
 	}
 	if err != nil || first >= l.end {
 		return err
@@ -102,7 +103,7 @@ func (l *lookup) checkDecided(ctx context.Context) (err error) {
 // firstUndecided returns where the first transaction begins that is open without an outcome at the end of one of the
 // segments, or the end of the range.
 func (l *lookup) firstUndecided(segments ...Segment) (tiers.Offset, error) {
-	first, log := l.end, opentxn.Cached(l.Cache, l.v.Index, l.v.Whole())
+	first, log := l.end, l.openTxns(l.v)
 	for _, s := range segments {
 		producers, err := local.LoadProducers(l.Place, log.Recorded(s.seg, s.meta.Producers), time.Time{})
 		if err != nil {

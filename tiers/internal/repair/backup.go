@@ -103,7 +103,7 @@ func (p *Pass) restoreSegment(
 		return err
 	}
 	store := func(like tiers.RemoteSegment, f *local.SegmentFiles) error {
-		f.Producers = p.outcomes(v).Recorded(got.last, got.producers)
+		f.Producers = p.openTxns(v).Recorded(got.last, got.producers)
 		if f.Producers == nil {
 			f.Producers = p.producersAt(ctx, v, like)
 		}

@@ -23,7 +23,7 @@ func (p *Pass) restoreAborts(
 	ctx context.Context, v *view.View, row tiers.RemoteSegment, r *segmentRecords, found salvaged,
 ) error {
 	for _, lost := range found.lost {
-		producers, err := p.producersIn(ctx, v.Without(row.ID), *r, lost.From)
+		producers, err := p.producersIn(ctx, v.Without(row.ID), *r, lost)
 		if err != nil {
 			return err
 		}
@@ -34,11 +34,12 @@ func (p *Pass) restoreAborts(
 	return nil
 }
 
-// producersIn returns the producer state at an offset of r, with the outcomes that the segments of v have recorded.
+// producersIn returns the producer state before a gap in r, with the outcomes that the segments of v have recorded.
 func (p *Pass) producersIn(
-	ctx context.Context, v *view.View, r segmentRecords, at tiers.Offset,
+	ctx context.Context, v *view.View, r segmentRecords, gap local.Range,
 ) (*local.Producers, error) {
-	snapshot, err := p.snapshotBefore(ctx, v, at)
+	at := gap.From
+	snapshot, err := p.openTxns(v).BeforeGap(ctx, gap)
 	if err != nil {
 		return nil, err
 	}
@@ -49,7 +50,7 @@ func (p *Pass) producersIn(
 	if piece, where := v.Index.Find(from-1, v.Whole()); where == remoteindex.Covered && piece.End <= at {
 		from = piece.End // it can overlap r
 	}
-	earlier, err := p.producersBefore(ctx, v, from)
+	earlier, err := p.producersBefore(ctx, v, local.Range{From: from, To: gap.To})
 	if err != nil {
 		return nil, err
 	}

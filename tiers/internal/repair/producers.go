@@ -13,24 +13,19 @@ import (
 	"github.com/strandline-io/strandline/tiers/opentxn"
 )
 
-func (p *Pass) outcomes(v *view.View) opentxn.Log { return opentxn.Cached(p.Cache, v.Index, v.Whole()) }
+func (p *Pass) openTxns(v *view.View) opentxn.Log { return opentxn.Cached(p.Cache, v.Index, v.Whole()) }
 
-// producersBefore returns the producer state after the remote records below an offset. It is empty without any.
-func (p *Pass) producersBefore(ctx context.Context, v *view.View, at tiers.Offset) (*local.Producers, error) {
-	snapshot, err := p.snapshotBefore(ctx, v, at)
+// producersBefore returns the producer state after the remote records that precede a gap. It is empty without any.
+func (p *Pass) producersBefore(ctx context.Context, v *view.View, gap local.Range) (*local.Producers, error) {
+	snapshot, err := p.openTxns(v).BeforeGap(ctx, gap)
 	if err != nil {
 		return nil, err
 	}
 	return local.LoadProducers(v.Place, snapshot, time.Time{})
 }
 
-// snapshotBefore returns the encoded form of producersBefore, or nil.
-func (p *Pass) snapshotBefore(ctx context.Context, v *view.View, at tiers.Offset) ([]byte, error) {
-	if p.Cache == nil {
-		return nil, nil
-	}
-	return p.outcomes(v).ProducersAt(ctx, at)
-}
+// onward is the gap for a caller that does not know where the next markers are.
+func onward(from tiers.Offset) local.Range { return local.Range{From: from, To: view.NoLimit} }
 
 // producersAfter returns the producer snapshot for r, which replaces row. If no tier has it, r is replayed, because
 // only a snapshot shows that a transaction is still open there.
@@ -44,7 +39,7 @@ func (p *Pass) producersAfter(
 	if snapshot != nil || r.sparse || v.Compacted { // a replay of a compacted log would miss open transactions
 		return snapshot, nil
 	}
-	producers, err := p.producersIn(ctx, v.Without(row.ID), r, row.End)
+	producers, err := p.producersIn(ctx, v.Without(row.ID), r, onward(row.End))
 	if err != nil {
 		return nil, err
 	}
@@ -56,7 +51,7 @@ func (p *Pass) producersAt(ctx context.Context, v *view.View, row tiers.RemoteSe
 	meta, err := p.Cache.Meta(ctx, row)
 	described := err == nil && meta.Segment.End == row.End // row can be a part of a longer segment
 	if described && v.WAL != nil {                         // it may have outcomes whose markers the local log lacks
-		return p.outcomes(v).Recorded(meta.Segment, meta.Producers)
+		return p.openTxns(v).Recorded(meta.Segment, meta.Producers)
 	}
 	if row.End >= v.Files.Start() && row.End <= v.LocalLogEnd {
 		if snapshot, err := v.Files.Producers(row.End); err == nil {
@@ -64,7 +59,7 @@ func (p *Pass) producersAt(ctx context.Context, v *view.View, row tiers.RemoteSe
 		}
 	}
 	if described {
-		return p.outcomes(v).Recorded(meta.Segment, meta.Producers)
+		return p.openTxns(v).Recorded(meta.Segment, meta.Producers)
 	}
 	return producersOnDisks(ctx, p.Replicas, row)
 }

@@ -39,14 +39,14 @@ func TestRepairReplaysTheProducersThatNoCopyHas(t *testing.T) {
 	}
 }
 
-// The marker of the first transaction may have been in the gap.
-func TestReplayInsideASegmentPairsNoMarkerAcrossAGap(t *testing.T) {
+// A follower writes an empty batch for offsets that its leader has compacted away.
+func TestReplayInsideASegmentKeepsATransactionAcrossAnEmptyBatch(t *testing.T) {
 	leader := newHost(t, 5)
 	leader.put(t.Context(), tiers.RemoteSegment{End: 5},
-		data(0, 7, "first"), batch.Gap(1, 2, 1), data(2, 8, "other"), data(3, 7, "second"), marker(4, true))
+		data(0, 7, "first"), batch.Gap(1, 3, 1), data(3, 8, "other"), marker(4, false))
 	p := &Pass{Cache: remote.NewCache(leader.bucket, remote.CacheOptions{})}
-	open := checked(p.producersBefore(t.Context(), leader.view(), 4)).Undecided()
-	if len(open) != 2 || open[0].OpenFrom != 3 || open[1].OpenFrom != 2 {
-		t.Errorf("the open transactions are %+v, want those from offsets 3 and 2", open)
+	open := checked(p.producersBefore(t.Context(), leader.view(), onward(4))).Undecided()
+	if len(open) != 2 || open[0].OpenFrom != 0 || open[1].OpenFrom != 3 {
+		t.Errorf("the open transactions are %+v, want those from offsets 0 and 3", open)
 	}
 }

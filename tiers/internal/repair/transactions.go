@@ -48,7 +48,7 @@ func (t *replay) add(b []byte) error {
 // indexRun completes the transaction index of a run that is about to fill a hole, and that of the later segments with
 // its markers. After it has changed one of those, v is outdated and the caller must begin again.
 func (p *Pass) indexRun(ctx context.Context, v *view.View, r *segmentRecords, found salvaged) (changed bool, _ error) {
-	before, err := p.producersBefore(ctx, v, r.offsets.From)
+	before, err := p.producersBefore(ctx, v, onward(r.offsets.From))
 	if err != nil || !found.transactional && len(before.Open()) == 0 {
 		return false, err
 	}

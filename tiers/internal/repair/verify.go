@@ -41,7 +41,7 @@ func (p *Pass) fillHole(ctx context.Context, v *view.View, h local.Range) error 
 	if p.Cache == nil {
 		return tiers.E(tiers.RemoteUnavailable, "accept loss", p.Latest().Place, "this node was started without its bucket: configure the bucket setting and restart it")
 	}
-	before, err := p.producersBefore(ctx, v, h.From)
+	before, err := p.producersBefore(ctx, v, h)
 	if err != nil {
 		return err
 	}

@@ -78,7 +78,10 @@ func StartAfterRemote(ctx context.Context, latest view.Source, cache *remote.Cac
 	}
 	resume := plan.ResumeInEpoch(seg, meta.Lineage, b.LogStart, b.Epoch, b.EpochEnd)
 	start := StartAfter(resume, seg, meta)
-	if !resume.UsesProducersOf(seg) { // otherwise its index would lack the abort of a transaction that is open there
+	// Inside a segment, it must still know the open transactions, or its index would lack their aborts. The snapshot
+	// shows whether there can be any, unless it describes discarded records.
+	transactional := seg.HasAborted || local.HasTransactions(meta.Producers) || seg.Epochs.EpochFor(resume.At) == b.Epoch
+	if transactional && !resume.UsesProducersOf(seg) {
 		if start.Producers, err = opentxn.Cached(cache, x, resume.Truth()).ProducersAt(ctx, resume.At); err != nil {
 			return later("read the producers before offset %d: %w", resume.At, err)
 		}

@@ -1,0 +1,58 @@
+package read
+
+import (
+	"context"
+
+	"github.com/strandline-io/strandline/remoteindex"
+	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/internal/view"
+	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/opentxn"
+)
+
+// ProducersAfter returns the producer snapshot at the end of a piece, for a segment that replaces it.
+func (rd *Reader) ProducersAfter(ctx context.Context, p remoteindex.Piece) ([]byte, error) {
+	s, err := rd.OpenSegment(ctx, p.Segment)
+	if err != nil {
+		return nil, err
+	}
+	v, drop := rd.Latest.Pin()
+	defer drop()
+	if v.Files == nil {
+		return nil, v.Err
+	}
+	if p.End < p.Segment.End {
+		return rd.openTxns(v).ProducersAt(ctx, p.End)
+	}
+	return rd.openTxns(v).Rewritten(ctx, p.Segment, s.meta.Producers)
+}
+
+// openTxns needs a View that is pinned.
+func (rd *Reader) openTxns(v *view.View) opentxn.Log {
+	log := opentxn.Cached(rd.Cache, v.Index, v.Whole())
+	log.Scan = func(ctx context.Context, offsets local.Range, visit func(batch.Batch) error) error {
+		return rd.scan(ctx, v, offsets, visit)
+	}
+	return log
+}
+
+// scan visits the committed batches that overlap some offsets.
+func (rd *Reader) scan(ctx context.Context, v *view.View, offsets local.Range, visit func(batch.Batch) error) error {
+	const pageBytes = 64 << 10
+	for offsets.From < min(offsets.To, v.HighWatermark) {
+		res, err := rd.readTiers(ctx, v, Request{From: offsets.From, MaxBytes: pageBytes, MinOne: true}, v.HighWatermark)
+		if err != nil || len(res.Records) == 0 {
+			return err
+		}
+		for b, err := range batch.Split(res.Records) {
+			if err != nil || b.BaseOffset >= offsets.To {
+				return err
+			}
+			if err := visit(b); err != nil {
+				return err
+			}
+			offsets.From = b.Next()
+		}
+	}
+	return nil
+}
