@@ -67,7 +67,16 @@ func (w *world) beginAtOffset1(mayCommit bool, replicas ...*machine) (*partition
 	return p, pr
 }
 
-func (m *machine) rollOwn() { m.w.must(checked(m.broker().Owner("t", 0))(m.w).Roll(m.w.ctx)) }
+// rollOwn rolls the log of m's replica, which may still be opening.
+func (m *machine) rollOwn() {
+	m.w.retry("a roll", func() error {
+		o, err := m.broker().Owner("t", 0)
+		if err != nil {
+			return err
+		}
+		return o.Roll(m.w.ctx)
+	})
+}
 
 // failOverAndAbort elects a replica whose log ends at offset 3, and waits until it has aborted the open transaction.
 func (w *world) failOverAndAbort(p *partition, to, from *machine) {
@@ -81,17 +90,18 @@ func (w *world) rowEndingAt(p *partition, end tiers.Offset) tiers.RemoteSegment 
 	return rows[slices.IndexFunc(rows, func(row tiers.RemoteSegment) bool { return row.End == end })]
 }
 
-// wantRestored checks the offsets that a restore from the bucket takes for committed.
-func (w *world) wantRestored(want ...tiers.Offset) {
+func (w *world) wantRestored(want ...tiers.Offset) { w.equal(w.restoredOffsets(), want) }
+
+// restoredOffsets returns the offsets that a restore from the bucket takes for committed.
+func (w *world) restoredOffsets() (offsets []tiers.Offset) {
 	log := checked(checked(rebuild.Read(w.ctx, w.bucket.Clone(), rebuild.ReadOptions{}))(w).Topics())(w)["t"].Logs[0]
-	var offsets []tiers.Offset
 	w.must(log.Read(w.ctx, 0, log.Truth.Bound, func(b batch.Batch, committed bool) error {
-		if committed {
+		if committed && b.Count > 0 {
 			offsets = append(offsets, b.BaseOffset)
 		}
 		return nil
 	}))
-	w.equal(offsets, want)
+	return offsets
 }
 
 // endAt ends a transaction, and waits for its marker.
@@ -108,7 +118,9 @@ func eachDiscardedCommit(t *testing.T, play func(w *world, p *partition, marker 
 	t.Helper()
 	for _, layout := range []discardedCommit{
 		{oldRolls: true, newRolls: true},
-		{uploaded: true}, {uploaded: true, oldRolls: true}, {uploaded: true, newRolls: true},
+		{uploaded: true},
+		{uploaded: true, oldRolls: true},
+		{uploaded: true, newRolls: true},
 	} {
 		t.Run(fmt.Sprintf("%+v", layout), func(t *testing.T) {
 			directed(t, func(w *world, a, b, _ *machine) {
@@ -195,6 +207,31 @@ func TestRestoredCommitOutweighsAnUploadedAbort(t *testing.T) {
 			w.wantRestored(0, 1, 2, 4)
 		})
 	}
+}
+
+// b commits the transaction and uploads that. a's election then restores a longer log, in which it is still open.
+func TestOverruledCommitExposesNoRecordAfterALoss(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p, pr := w.beginAtOffset1(true, a, b)
+		w.produce(p, "v2")
+		a.rollOwn()
+		b.rollOwn()
+		w.stopNodes(b)
+		w.produce(p, "v3")
+		w.failOver(p, b, a)
+		w.endAt(p, pr, true, 3)
+		w.uploadAll(p, 4)
+		w.failOver(p, a, b)
+		w.sleep(5 * time.Minute) // for the decisions that b may have saved
+		w.awaitEqual("the abort", func() any { return w.awaitLeader(p).View().LastStable }, 5)
+		w.uploadAll(p, 5)
+		w.produce(p, "v5")
+		w.uploadAll(p, 6)
+		w.loseSegment(w.rowEndingAt(p, 5))
+		w.rebuildEverything(gateway.RebuildDeps{AcceptLoss: true})
+		w.awaitLeader(p)
+		w.wantCommitted(0, 2, 5)
+	})
 }
 
 // b begins at offset 3 with an empty disk, and repeats the commit there. Only the segment before that is lost.

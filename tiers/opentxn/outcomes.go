@@ -48,13 +48,27 @@ func (l Log) Aborts(
 
 // isCommitted reports whether the log has a commit among some offsets, in place of the abort of t.
 func (l Log) isCommitted(ctx context.Context, t local.AbortedTxn, offsets local.Range) (bool, error) {
-	// The abort is nearly always there, which saves reading the records before it.
-	found, commit, err := l.firstMarker(ctx, t.ProducerID, local.Range{From: t.Last, To: t.Last + 1})
-	if err != nil || found && !commit {
-		return false, err
+	if l.isIndexed(ctx, t) { // as nearly always, which saves reading the records
+		return false, nil
 	}
-	_, commit, err = l.firstMarker(ctx, t.ProducerID, offsets)
+	_, commit, err := l.firstMarker(ctx, t.ProducerID, offsets)
 	return commit, err
+}
+
+// isIndexed reports whether the segment that serves the offset of t's marker is known to have aborted t there.
+func (l Log) isIndexed(ctx context.Context, t local.AbortedTxn) bool {
+	p, ok := l.Find(t.Last)
+	if !ok || !p.Segment.HasAborted {
+		return false
+	}
+	meta, err := l.Meta(ctx, p.Segment)
+	if err != nil {
+		return false
+	}
+	index, _ := local.DecodeTxnIndex(meta.TxnIndex) // a corrupt one shows nothing
+	return slices.ContainsFunc(index, func(a local.AbortedTxn) bool {
+		return a.ProducerID == t.ProducerID && a.First == t.First && a.Last == t.Last
+	})
 }
 
 var errFound = errors.New("the search has ended")
@@ -85,18 +99,25 @@ func (l Log) Recorded(seg tiers.RemoteSegment, snapshot []byte) []byte {
 	return l.recorded(seg, snapshot, math.MaxInt64, nil)
 }
 
-// Rewritten is Recorded for an intact log. It reads markers to keep each abort that no commit has replaced, because
-// a replica that began its log inside the transaction has no index entry for it.
+// Rewritten is Recorded for an intact log, whose markers it reads to keep the outcomes that still hold. A recovery
+// needs them, and so does a consumer of a replica that began its log inside an aborted transaction.
 func (l Log) Rewritten(ctx context.Context, seg tiers.RemoteSegment, snapshot []byte) ([]byte, error) {
-	aborts, err := l.Aborts(ctx, seg, seg.End, local.AbortedLater(snapshot))
-	return l.recorded(seg, snapshot, math.MaxInt64, aborts), err
+	confirmed := map[int64]bool{}
+	if markers := plan.MarkersAfter(seg, l.Lineage, l.Find); markers.Overruled {
+		for _, o := range load(snapshot).Outcomes() {
+			found, commit, err := l.firstMarker(ctx, o.ProducerID, local.Range{From: seg.End, To: markers.DiscardedFrom})
+			if err != nil {
+				return nil, err
+			}
+			confirmed[o.ProducerID] = found && commit == o.Commit
+		}
+	}
+	return l.recorded(seg, snapshot, math.MaxInt64, confirmed), nil
 }
 
 // recorded is Recorded for a caller that needs to know only whether a marker lies below limit. A commit that is
-// discarded from there on still shows that none does. confirmed has aborts that no commit has replaced.
-func (l Log) recorded(
-	seg tiers.RemoteSegment, snapshot []byte, limit tiers.Offset, confirmed []local.AbortedTxn,
-) []byte {
+// discarded from there on still shows that none does. confirmed has the producers whose markers were read.
+func (l Log) recorded(seg tiers.RemoteSegment, snapshot []byte, limit tiers.Offset, confirmed map[int64]bool) []byte {
 	markers := plan.MarkersAfter(seg, l.Lineage, l.Find)
 	from := markers.DiscardedFrom
 	if from == math.MaxInt64 {
@@ -104,11 +125,13 @@ func (l Log) recorded(
 	}
 	producers := load(snapshot)
 	changed := undecide(producers, func(o local.Outcome) bool {
-		if o.Commit {
-			return o.Marker >= from && from < limit && !markers.Repeated
+		switch {
+		case !o.Commit && l.isGivenUp(min(o.Marker, from)):
+			return false
+		case o.Marker < from:
+			return markers.Overruled && !confirmed[o.ProducerID]
 		}
-		holds := slices.ContainsFunc(confirmed, func(t local.AbortedTxn) bool { return t.ProducerID == o.ProducerID })
-		return (o.Marker >= from || markers.Overruled && !holds) && !l.isGivenUp(min(o.Marker, from))
+		return !o.Commit || from < limit && !markers.Repeated
 	})
 	if !changed {
 		return snapshot

@@ -15,7 +15,7 @@ type LaterMarkers struct {
 	// Repeated means that the next leader began at the end of an upload, and so wrote the markers that it records.
 	Repeated bool
 	// Overruled means that no record of the uploader's epoch survives. An election may then have restored an older
-	// log, with the commit of a transaction that the uploader had aborted. A rewrite has already allowed for that.
+	// log, in which its transactions end differently. A rewrite has already allowed for that.
 	Overruled bool
 }
 

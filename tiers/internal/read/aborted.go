@@ -26,7 +26,7 @@ import (
 func (rd *Reader) Aborted(ctx context.Context, v *view.View, from, end tiers.Offset) ([]local.AbortedTxn, error) {
 	l := lookup{Reader: rd, v: v, from: from, end: end}
 	for p := range v.Index.Pieces(from, v.LocalReadStart(), v.Readable()) {
-		served := servedEnd(v, p.Segment)
+		served := servedEnd(v, p)
 		if !p.Segment.HasAborted && p.From >= end {
 			l.pass(p, served)
 			continue
@@ -52,7 +52,7 @@ func (rd *Reader) Aborted(ctx context.Context, v *view.View, from, end tiers.Off
 		if p.From < end {
 			l.holders, txns = append(l.holders, s), append(txns, local.AbortedLater(s.meta.Producers)...)
 		}
-		if err := l.add(ctx, p.Segment, txns); err != nil {
+		if err := l.add(ctx, p, txns); err != nil {
 			return nil, err
 		}
 		if complete {
@@ -65,9 +65,12 @@ func (rd *Reader) Aborted(ctx context.Context, v *view.View, from, end tiers.Off
 	return rd.abortedInTail(v, l.found, from, end)
 }
 
-// servedEnd returns the offset from which an election has discarded the records of seg, or else its end.
-func servedEnd(v *view.View, seg tiers.RemoteSegment) tiers.Offset {
-	_, end := remoteindex.SafeRange(seg, v.Whole())
+// servedEnd returns the offset from which an election has discarded the records of p's segment, or else its end.
+func servedEnd(v *view.View, p remoteindex.Piece) tiers.Offset {
+	if p.End == p.Segment.End {
+		return p.End
+	}
+	_, end := remoteindex.SafeRange(p.Segment, v.Whole())
 	return end
 }
 
