@@ -191,6 +191,7 @@ func TestRestoredCommitOutweighsAnUploadedAbort(t *testing.T) {
 	for _, rolls := range []bool{false, true} {
 		directed(t, func(w *world, a, b, _ *machine) {
 			p, pr := w.beginAtOffset1(true, a, b)
+			a.rollOwn() // so that its later upload does not replace b's
 			w.produce(p, "v2")
 			if rolls {
 				b.rollOwn()

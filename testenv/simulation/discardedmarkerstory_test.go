@@ -54,6 +54,9 @@ func (s *markerStory) play() {
 		for range 1 + s.draw.below(7) {
 			s.step()
 		}
+		if s.draw.oneIn(4) {
+			s.merge()
+		}
 		s.changeReplicas()
 	}
 	for _, pr := range s.producers {
@@ -72,8 +75,7 @@ func (s *markerStory) play() {
 	s.leader.evictAll(s.log)
 	s.check(records, tiers.RemoteSegment{})
 	if s.draw.oneIn(3) {
-		s.must(s.leader.configure(s.log, settings{"strandline.merge": "auto"}))
-		_, _ = s.leader.admin().Merge(s.ctx, "t", 0) // it may have nothing to merge
+		s.merge()
 		s.check(records, tiers.RemoteSegment{})
 	}
 	s.loseAndAccept(records)
@@ -114,6 +116,13 @@ func (s *markerStory) end(pr *txnProducer) {
 	s.note("%s ends its transaction at offset %d, commit=%t", pr.name, s.view().LogEnd, commit)
 	s.eventually("the end", func() error { return pr.end(commit) })
 	s.open[pr] = false
+}
+
+func (s *markerStory) merge() {
+	s.must(s.leader.configure(s.log, settings{"strandline.merge": "always"}))
+	merged, err := s.leader.admin().Merge(s.ctx, "t", 0) // it may have nothing to merge
+	s.note("the merge returns %+v, %v", merged, err)
+	s.must(s.leader.configure(s.log, settings{"strandline.merge": "never"}))
 }
 
 func (s *markerStory) changeReplicas() {

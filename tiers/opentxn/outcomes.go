@@ -51,7 +51,7 @@ func (l Log) isCommitted(ctx context.Context, t local.AbortedTxn, offsets local.
 	if l.isIndexed(ctx, t) { // as nearly always, which saves reading the records
 		return false, nil
 	}
-	_, commit, err := l.firstMarker(ctx, t.ProducerID, offsets)
+	_, commit, err := l.firstMarker(ctx, local.Outcome{ProducerID: t.ProducerID, Marker: t.Last}, offsets)
 	return commit, err
 }
 
@@ -73,13 +73,16 @@ func (l Log) isIndexed(ctx context.Context, t local.AbortedTxn) bool {
 
 var errFound = errors.New("the search has ended")
 
-// firstMarker finds a producer's first marker among some offsets. It stops at any that are missing or given up.
-func (l Log) firstMarker(ctx context.Context, producer int64, offsets local.Range) (found, commit bool, err error) {
+// firstMarker finds the first marker of o's producer among some offsets. It stops at any that are missing or given up,
+// and where compaction has removed o's own marker.
+func (l Log) firstMarker(ctx context.Context, o local.Outcome, offsets local.Range) (found, commit bool, err error) {
+	next := offsets.From
 	err = l.Scan(ctx, offsets, func(b batch.Batch) error {
 		switch {
-		case b.Count == 0 && b.MaxTimestamp < 0:
+		case b.Count == 0 && b.MaxTimestamp < 0, next <= o.Marker && o.Marker < b.BaseOffset:
 			return errFound
-		case !b.Control() || b.ProducerID != producer:
+		case !b.Control() || b.ProducerID != o.ProducerID:
+			next = b.Next()
 			return nil
 		}
 		found = true
@@ -105,7 +108,7 @@ func (l Log) Rewritten(ctx context.Context, seg tiers.RemoteSegment, snapshot []
 	confirmed := map[int64]bool{}
 	if markers := plan.MarkersAfter(seg, l.Lineage, l.Find); markers.Overruled {
 		for _, o := range load(snapshot).Outcomes() {
-			found, commit, err := l.firstMarker(ctx, o.ProducerID, local.Range{From: seg.End, To: markers.DiscardedFrom})
+			found, commit, err := l.firstMarker(ctx, o, local.Range{From: seg.End, To: markers.DiscardedFrom})
 			if err != nil {
 				return nil, err
 			}

@@ -15,7 +15,7 @@ type LaterMarkers struct {
 	// Repeated means that the next leader began at the end of an upload, and so wrote the markers that it records.
 	Repeated bool
 	// Overruled means that no record of the uploader's epoch survives. An election may then have restored an older
-	// log, in which its transactions end differently. A rewrite has already allowed for that.
+	// log, in which its transactions end differently.
 	Overruled bool
 }
 
@@ -32,6 +32,6 @@ func MarkersAfter(
 	followsUpload := found && before.Segment.End == next.Start && before.Segment.CopierEpoch < next.Epoch
 	return LaterMarkers{
 		DiscardedFrom: max(next.Start, seg.End), Repeated: next.Start <= seg.End || followsUpload,
-		Overruled: seg.Generation == 0 && (i == 0 || lineage[i-1].Epoch != seg.CopierEpoch),
+		Overruled: i == 0 || lineage[i-1].Epoch != seg.CopierEpoch,
 	}
 }
