@@ -2,7 +2,6 @@ package rebuild
 
 import (
 	"context"
-	"math"
 	"slices"
 
 	"github.com/google/uuid"
@@ -64,16 +63,17 @@ func (r *run) storeLost(ctx context.Context) error {
 // openTxns returns what the finished segments of seg's log show about its open transactions.
 func (r *run) openTxns(seg tiers.RemoteSegment) (opentxn.Log, error) {
 	var rows []tiers.RemoteSegment
+	truth := remoteindex.Truth{Lineage: r.lineages[seg.Partition], Bound: seg.End}
 	for _, s := range r.state.Segments {
 		if s.Partition == seg.Partition && s.Gen == seg.Gen && s.State == tiers.CopyFinished {
-			rows = append(rows, s)
+			rows, truth.Bound = append(rows, s), max(truth.Bound, s.End)
 		}
 	}
 	index, err := remoteindex.New(seg.Partition, seg.Gen, rows)
 	if err != nil {
 		return opentxn.Log{}, err
 	}
-	log := opentxn.Indexed(index, remoteindex.Truth{Lineage: r.lineages[seg.Partition], Bound: math.MaxInt64})
+	log := opentxn.Indexed(index, truth)
 	log.Bucket, log.Meta = r.bucket, (&storedlog.Log{Bucket: r.bucket}).Meta
 	return log, nil
 }

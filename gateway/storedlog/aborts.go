@@ -105,17 +105,17 @@ func (l *Log) abortedBefore(ctx context.Context, gap local.Range) (out []local.A
 }
 
 // ownAborts returns what the aborts in a segment's index and snapshot show in this log.
-func (l *Log) ownAborts(ctx context.Context, seg tiers.RemoteSegment, named []local.AbortedTxn) (aborts, error) {
-	served := seg.End
+func (l *Log) ownAborts(ctx context.Context, named opentxn.Named) (aborts, error) {
+	named.Served = named.Segment.End
 	if l.Index != nil {
-		_, served = remoteindex.SafeRange(seg, l.Truth)
+		_, named.Served = remoteindex.SafeRange(named.Segment, l.Truth)
 	}
-	all, err := l.openTxns().Aborts(ctx, seg, served, named)
+	all, err := l.openTxns().Aborts(ctx, named, math.MaxInt64)
 	return newAborts(all), err
 }
 
 func (l *Log) openTxns() opentxn.Log {
-	return opentxn.Log{Bucket: l.Bucket, Meta: l.Meta, Find: l.pieceAt, Lineage: l.Truth.Lineage, Scan: l.scan}
+	return opentxn.Log{Bucket: l.Bucket, Meta: l.Meta, Find: l.pieceAt, Truth: l.Truth, Scan: l.scan}
 }
 
 // scan visits the batches of the segments that overlap some offsets, up to the first gap.

@@ -12,6 +12,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/opentxn"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/scanner"
 )
@@ -44,7 +45,7 @@ func (l *Log) readPiece(ctx context.Context, p remoteindex.Piece, visit func(bat
 	if err != nil {
 		return corrupt(remote.MetaKey(p.Segment), err)
 	}
-	own, err := l.ownAborts(ctx, p.Segment, append(txns, local.AbortedLater(m.Producers)...))
+	own, err := l.ownAborts(ctx, opentxn.Named{Segment: p.Segment, Index: txns, Snapshot: m.Producers})
 	if err != nil {
 		return err
 	}

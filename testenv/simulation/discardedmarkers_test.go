@@ -235,6 +235,30 @@ func TestOverruledCommitExposesNoRecordAfterALoss(t *testing.T) {
 	})
 }
 
+// b uploads the transaction in an epoch without records, and no election discards anything.
+func TestIdleUploaderKeepsARecordedCommit(t *testing.T) {
+	for lostEnd, want := range map[tiers.Offset][]tiers.Offset{3: {0, 1, 4}, 4: {0, 1, 2, 4}} {
+		directed(t, func(w *world, a, b, _ *machine) {
+			p, pr := w.beginAtOffset1(true, a, b)
+			b.rollOwn()
+			w.produce(p, "v2")
+			b.rollOwn()
+			w.endAt(p, pr, true, 3)
+			w.elect(p, b)
+			w.uploadAll(p, 4)
+			w.elect(p, a)
+			w.elect(p, b)
+			w.produce(p, "v4")
+			w.uploadAll(p, 5)
+			w.loseSegment(w.rowEndingAt(p, lostEnd))
+			w.wantRestored(want...)
+			w.rebuildEverything(gateway.RebuildDeps{AcceptLoss: true})
+			w.awaitLeader(p)
+			w.wantCommitted(want...)
+		})
+	}
+}
+
 // b begins at offset 3 with an empty disk, and repeats the commit there. Only the segment before that is lost.
 func TestRepeatedCommitOutlastsAnEarlierGap(t *testing.T) {
 	directed(t, func(w *world, a, b, _ *machine) {

@@ -315,7 +315,7 @@ func (p *Producers) snapshot() []byte {
 			entries = append(entries, e)
 		}
 		if one.outcome.kind != 0 {
-			e.lastSequence, e.lastOffset, e.offsetDelta = one.outcome.kind, one.outcome.marker, 0
+			e.lastSequence, e.lastOffset, e.offsetDelta = one.outcome.kind, one.outcome.marker, one.outcome.epoch
 			entries = append(entries, e)
 		}
 		e.lastSequence, e.lastOffset, e.offsetDelta = noSequence, tiers.NoOffset, 0
@@ -347,7 +347,7 @@ func (p *Producers) loadSnapshot(b []byte, now time.Time) error {
 			p.open[e.id] = one.txnFirst
 		}
 		if e.isOutcome() {
-			one.outcome = outcome{e.lastSequence, e.lastOffset}
+			one.outcome = outcome{e.lastSequence, e.lastOffset, e.offsetDelta}
 		}
 		if e.lastSequence < 0 {
 			continue

@@ -149,6 +149,7 @@ func (l *Log) LastStable(highWatermark tiers.Offset) tiers.Offset {
 type outcome struct {
 	kind   int32 // 0 if the outcome is unknown
 	marker tiers.Offset
+	epoch  int32 // the marker's leader epoch plus one, in place of the offset delta; 0 if it is unknown
 }
 
 const (
@@ -184,7 +185,8 @@ func (s *Snapshot) withOutcomes(snapshot []byte, at tiers.Offset) ([]byte, error
 				return false, damage{pos, "the control batch is corrupt"}
 			}
 			if m.ends {
-				p.byID[h.ProducerID].outcome = m.outcomeAt(h.BaseOffset)
+				o := Outcome{Commit: !m.abort, Marker: h.BaseOffset, Epoch: h.LeaderEpoch, HasEpoch: true}
+				p.byID[h.ProducerID].outcome = o.stored()
 				delete(missing, h.ProducerID)
 			}
 			return len(missing) > 0, nil
@@ -204,6 +206,20 @@ type Outcome struct {
 	ProducerID int64
 	Commit     bool
 	Marker     tiers.Offset
+	// Epoch is the marker's leader epoch, if HasEpoch is set. It shows whether an election has discarded the marker.
+	Epoch    tiers.LeaderEpoch
+	HasEpoch bool
+}
+
+func (o Outcome) stored() outcome {
+	out := outcome{kind: outcomeAbort, marker: o.Marker}
+	if o.Commit {
+		out.kind = outcomeCommit
+	}
+	if o.HasEpoch {
+		out.epoch = int32(o.Epoch) + 1
+	}
+	return out
 }
 
 // AddOutcomes completes the producer snapshot of f with outcomes whose markers the log may lack. They
@@ -225,7 +241,7 @@ func (s *Snapshot) AddOutcomes(f *SegmentFiles, outcomes []Outcome) error {
 func (p *Producers) Decide(outcomes []Outcome) {
 	for _, o := range outcomes {
 		if _, open := p.open[o.ProducerID]; open {
-			p.byID[o.ProducerID].outcome = marker{abort: !o.Commit}.outcomeAt(o.Marker)
+			p.byID[o.ProducerID].outcome = o.stored()
 		}
 	}
 }
@@ -243,7 +259,8 @@ func (p *Producers) Undecide(outcomes []Outcome) {
 func (p *Producers) Outcomes() (out []Outcome) {
 	for _, s := range p.Open() {
 		if s.Decided {
-			out = append(out, Outcome{s.ID, s.Committed, p.byID[s.ID].outcome.marker})
+			o := p.byID[s.ID].outcome
+			out = append(out, Outcome{s.ID, s.Committed, o.marker, tiers.LeaderEpoch(max(o.epoch-1, 0)), o.epoch > 0})
 		}
 	}
 	return out
@@ -252,13 +269,6 @@ func (p *Producers) Outcomes() (out []Outcome) {
 // Undecided returns the producers with an open transaction whose outcome is unknown.
 func (p *Producers) Undecided() []ProducerState {
 	return slices.DeleteFunc(p.Open(), func(s ProducerState) bool { return s.Decided })
-}
-
-func (m marker) outcomeAt(o tiers.Offset) outcome {
-	if m.abort {
-		return outcome{outcomeAbort, o}
-	}
-	return outcome{outcomeCommit, o}
 }
 
 // AbortedLater returns the transactions that are open in an uploaded producer snapshot and were

@@ -10,6 +10,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"time"
 
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
@@ -25,16 +26,16 @@ type Log struct {
 	Bucket remote.Bucket
 	Meta   func(context.Context, tiers.RemoteSegment) (*remote.SegmentMeta, error)
 	// Find returns the piece that serves an offset. Its End is that of its segment's served part.
-	Find    func(tiers.Offset) (remoteindex.Piece, bool)
-	Lineage tiers.Lineage // if it is unknown, only discarded records show that a marker is discarded
-	// Scan visits the batches that overlap some offsets, in any tier. Only Aborts and Rewritten need it.
+	Find  func(tiers.Offset) (remoteindex.Piece, bool)
+	Truth remoteindex.Truth // without a lineage, only discarded records show that a marker is discarded
+	// Scan visits the batches that overlap some offsets, in any tier, up to the first gap. Only Aborts needs it.
 	Scan func(ctx context.Context, offsets local.Range, visit func(batch.Batch) error) error
 }
 
 // Indexed returns the Log that t selects from an index. Only the methods without a context work until Bucket and Meta
 // are set.
 func Indexed(x *remoteindex.Index, t remoteindex.Truth) Log {
-	return Log{Lineage: t.Lineage, Find: func(o tiers.Offset) (remoteindex.Piece, bool) {
+	return Log{Truth: t, Find: func(o tiers.Offset) (remoteindex.Piece, bool) {
 		p, where := x.Find(o, t)
 		return p, where == remoteindex.Covered
 	}}
@@ -43,7 +44,7 @@ func Indexed(x *remoteindex.Index, t remoteindex.Truth) Log {
 // Cached is Indexed for the bucket of a cache. Without a cache, it has no segments.
 func Cached(c *remote.Cache, x *remoteindex.Index, t remoteindex.Truth) Log {
 	if c == nil {
-		return Log{Find: func(tiers.Offset) (none remoteindex.Piece, _ bool) { return none, false }}
+		return Log{Truth: t, Find: func(tiers.Offset) (none remoteindex.Piece, _ bool) { return none, false }}
 	}
 	l := Indexed(x, t)
 	l.Bucket, l.Meta = c.Bucket(), c.Meta
@@ -60,6 +61,9 @@ func (l Log) ProducersAt(ctx context.Context, at tiers.Offset) ([]byte, error) {
 // may be among them. The snapshot is also nil if the segment before them is damaged.
 func (l Log) BeforeGap(ctx context.Context, gap local.Range) ([]byte, error) {
 	snapshot, err := l.producersAt(ctx, gap)
+	if err == nil {
+		_, err = local.LoadProducers("", snapshot, time.Time{})
+	}
 	if fault.InObject(err) {
 		return nil, nil
 	}
@@ -78,7 +82,7 @@ func (l Log) producersAt(ctx context.Context, next local.Range) ([]byte, error) 
 	if err != nil {
 		return nil, err
 	}
-	return l.recorded(p.Segment, meta.Producers, next.To, nil), nil
+	return l.recorded(p.Segment, meta.Producers, next.To), nil
 }
 
 var errReplayed = errors.New("the replay has ended")
@@ -101,7 +105,7 @@ func (l Log) replay(ctx context.Context, p remoteindex.Piece, next local.Range) 
 	if err != nil && !errors.Is(err, errReplayed) {
 		return nil, err
 	}
-	// Such a marker is gone, or belongs to the discarded end.
+	// A recorded marker that the replay should have met is gone, and one after a discarded end is discarded too.
 	undecide(producers, func(o local.Outcome) bool { return o.Marker < next.From || p.End == next.From })
 	return producers.Snapshot(), nil
 }

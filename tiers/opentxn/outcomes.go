@@ -9,132 +9,106 @@ import (
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
-	"github.com/strandline-io/strandline/tiers/internal/fault"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/plan"
+	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// Aborts returns what some entries of the transaction index or the snapshot of seg show in this log, in which the
-// segment ends at served. One whose marker is discarded ends before the discarded offsets, and has no LastStable.
-func (l Log) Aborts(
-	ctx context.Context, seg tiers.RemoteSegment, served tiers.Offset, named []local.AbortedTxn,
-) (out []local.AbortedTxn, _ error) {
-	for _, t := range named {
-		if t.Last < served {
+// Named is what a segment names as aborted.
+type Named struct {
+	Segment  tiers.RemoteSegment
+	Served   tiers.Offset       // where its records end in this log
+	Index    []local.AbortedTxn // entries of its transaction index
+	Snapshot []byte             // its producer snapshot, or nil
+}
+
+// Aborts returns what those aborts show in this log about the transactions that begin below end. One whose marker is
+// discarded ends before the discarded offsets, and has no LastStable.
+func (l Log) Aborts(ctx context.Context, n Named, end tiers.Offset) (out []local.AbortedTxn, _ error) {
+	var outcomes []local.Outcome
+	later := local.AbortedLater(n.Snapshot)
+	if len(later) > 0 {
+		outcomes = load(n.Snapshot).Outcomes()
+	}
+	for _, t := range slices.Concat(n.Index, later) {
+		if t.First >= min(end, n.Served) {
+			continue
+		}
+		if t.Last < n.Served {
 			out = append(out, t)
 			continue
 		}
-		if t.First >= served {
+		marker := plan.Marker{Offset: t.Last, Epoch: n.Segment.Epochs.EpochFor(t.Last)}
+		if i := slices.IndexFunc(outcomes, func(o local.Outcome) bool { return o.Marker == t.Last }); i >= 0 {
+			marker = markerOf(outcomes[i])
+		}
+		verdict := plan.JudgeMarker(marker, n.Segment, l.Truth, l.Find)
+		committed, err := l.commitsIn(ctx, t.ProducerID, local.Range{From: n.Served, To: verdict.OlderEnd})
+		switch {
+		case err != nil:
+			return nil, err
+		case committed:
 			continue
+		case n.Served < n.Segment.End:
+			t.Last, t.LastStable = n.Served-1, 0
+		case verdict.Discarded:
+			t.Last = verdict.From - 1
 		}
-		markers := plan.MarkersAfter(seg, l.Lineage, l.Find)
-		if markers.Overruled {
-			committed, err := l.isCommitted(ctx, t, local.Range{From: served, To: markers.DiscardedFrom})
-			if err != nil {
-				return nil, err
-			}
-			if committed {
-				continue
-			}
-		}
-		if served < seg.End {
-			markers.DiscardedFrom = served
-		}
-		t.Last, t.LastStable = min(t.Last, markers.DiscardedFrom-1), 0
 		out = append(out, t)
 	}
 	return out, nil
 }
 
-// isCommitted reports whether the log has a commit among some offsets, in place of the abort of t.
-func (l Log) isCommitted(ctx context.Context, t local.AbortedTxn, offsets local.Range) (bool, error) {
-	if l.isIndexed(ctx, t) { // as nearly always, which saves reading the records
-		return false, nil
+func markerOf(o local.Outcome) plan.Marker {
+	if !o.HasEpoch {
+		return plan.Marker{Offset: o.Marker, Epoch: tiers.NoEpoch}
 	}
-	_, commit, err := l.firstMarker(ctx, local.Outcome{ProducerID: t.ProducerID, Marker: t.Last}, offsets)
-	return commit, err
-}
-
-// isIndexed reports whether the segment that serves the offset of t's marker is known to have aborted t there.
-func (l Log) isIndexed(ctx context.Context, t local.AbortedTxn) bool {
-	p, ok := l.Find(t.Last)
-	if !ok || !p.Segment.HasAborted {
-		return false
-	}
-	meta, err := l.Meta(ctx, p.Segment)
-	if err != nil {
-		return false
-	}
-	index, _ := local.DecodeTxnIndex(meta.TxnIndex) // a corrupt one shows nothing
-	return slices.ContainsFunc(index, func(a local.AbortedTxn) bool {
-		return a.ProducerID == t.ProducerID && a.First == t.First && a.Last == t.Last
-	})
+	return plan.Marker{Offset: o.Marker, Epoch: o.Epoch}
 }
 
 var errFound = errors.New("the search has ended")
 
-// firstMarker finds the first marker of o's producer among some offsets. It stops at any that are missing or given up,
-// and where compaction has removed o's own marker.
-func (l Log) firstMarker(ctx context.Context, o local.Outcome, offsets local.Range) (found, commit bool, err error) {
-	next := offsets.From
-	err = l.Scan(ctx, offsets, func(b batch.Batch) error {
+// commitsIn reports whether a producer's first marker among some offsets is a commit. It looks only as far as their
+// records are readable.
+func (l Log) commitsIn(ctx context.Context, producer int64, offsets local.Range) (commit bool, _ error) {
+	if offsets.From >= offsets.To {
+		return false, nil
+	}
+	err := l.Scan(ctx, offsets, func(b batch.Batch) error {
 		switch {
-		case b.Count == 0 && b.MaxTimestamp < 0, next <= o.Marker && o.Marker < b.BaseOffset:
+		case b.Count == 0 && b.MaxTimestamp < 0: // an accepted loss
 			return errFound
-		case !b.Control() || b.ProducerID != o.ProducerID:
-			next = b.Next()
+		case !b.Control() || b.ProducerID != producer:
 			return nil
 		}
-		found = true
 		return errors.Join(errFound, batch.NewDecoder(0).Records(b.Bytes, func(r batch.Record) bool {
 			commit = len(r.Key) == 4 && r.Key[3] == 1
 			return false
 		}))
 	})
-	if err == nil || errors.Is(err, errFound) || fault.InObject(err) {
-		return found, commit, nil
+	damaged := errors.Is(err, remote.ErrNotFound) || errors.Is(err, remote.ErrChecksum) ||
+		tiers.KindOf(err) == tiers.CorruptMessage
+	if damaged || errors.Is(err, errFound) {
+		return commit, nil
 	}
-	return false, false, err
+	return false, err
 }
 
-// Recorded returns the producer snapshot of seg without the outcomes whose markers may be discarded.
+// Recorded returns the producer snapshot of seg without the outcomes whose markers are discarded.
 func (l Log) Recorded(seg tiers.RemoteSegment, snapshot []byte) []byte {
-	return l.recorded(seg, snapshot, math.MaxInt64, nil)
+	return l.recorded(seg, snapshot, math.MaxInt64)
 }
 
-// Rewritten is Recorded for an intact log, whose markers it reads to keep the outcomes that still hold. A recovery
-// needs them, and so does a consumer of a replica that began its log inside an aborted transaction.
-func (l Log) Rewritten(ctx context.Context, seg tiers.RemoteSegment, snapshot []byte) ([]byte, error) {
-	confirmed := map[int64]bool{}
-	if markers := plan.MarkersAfter(seg, l.Lineage, l.Find); markers.Overruled {
-		for _, o := range load(snapshot).Outcomes() {
-			found, commit, err := l.firstMarker(ctx, o, local.Range{From: seg.End, To: markers.DiscardedFrom})
-			if err != nil {
-				return nil, err
-			}
-			confirmed[o.ProducerID] = found && commit == o.Commit
-		}
-	}
-	return l.recorded(seg, snapshot, math.MaxInt64, confirmed), nil
-}
-
-// recorded is Recorded for a caller that needs to know only whether a marker lies below limit. A commit that is
-// discarded from there on still shows that none does. confirmed has the producers whose markers were read.
-func (l Log) recorded(seg tiers.RemoteSegment, snapshot []byte, limit tiers.Offset, confirmed map[int64]bool) []byte {
-	markers := plan.MarkersAfter(seg, l.Lineage, l.Find)
-	from := markers.DiscardedFrom
-	if from == math.MaxInt64 {
-		return snapshot
-	}
+// recorded is Recorded for the transactions whose markers may lie below limit. It keeps a commit that was discarded
+// only from there on, since the marker that has replaced it is no earlier.
+func (l Log) recorded(seg tiers.RemoteSegment, snapshot []byte, limit tiers.Offset) []byte {
 	producers := load(snapshot)
 	changed := undecide(producers, func(o local.Outcome) bool {
-		switch {
-		case !o.Commit && l.isGivenUp(min(o.Marker, from)):
-			return false
-		case o.Marker < from:
-			return markers.Overruled && !confirmed[o.ProducerID]
+		verdict := plan.JudgeMarker(markerOf(o), seg, l.Truth, l.Find)
+		if o.Commit {
+			return verdict.Discarded && verdict.From < limit && !verdict.Repeated
 		}
-		return !o.Commit || from < limit && !markers.Repeated
+		return verdict.Discarded && !l.isGivenUp(verdict.From)
 	})
 	if !changed {
 		return snapshot
@@ -142,8 +116,8 @@ func (l Log) recorded(seg tiers.RemoteSegment, snapshot []byte, limit tiers.Offs
 	return producers.Snapshot()
 }
 
-// isGivenUp reports whether an offset is in a segment without records, such as an accepted loss. Up to release 0.6.0,
-// that got no marker for an abort that a snapshot records, so only the snapshot hides those records.
+// isGivenUp reports whether an offset is in a segment without records, such as an accepted loss. Releases up to 0.6.0
+// wrote no marker there for an abort that a snapshot records, so only the snapshot hides those records.
 func (l Log) isGivenUp(o tiers.Offset) bool {
 	p, ok := l.Find(o)
 	return ok && p.Segment.MaxTimestamp < 0

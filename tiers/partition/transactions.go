@@ -231,7 +231,7 @@ func (s *state) endOrphanIn(p ProducerState, epoch tiers.LeaderEpoch) error {
 }
 
 // adoptOutcomes takes the outcomes from an upload that ends where the local log does, like a log that begins there.
-// Readers rely on that: see plan.LaterMarkers.
+// Readers rely on that: see plan.MarkerVerdict.
 func (s *state) adoptOutcomes(o opening) error {
 	log, end := s.authority().Whole(), s.local.LogEnd()
 	if len(s.local.Producers().Undecided()) == 0 {

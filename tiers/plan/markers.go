@@ -1,37 +1,55 @@
 package plan
 
 import (
-	"math"
 	"slices"
 
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// LaterMarkers says what has become of the transaction markers that followed a segment in its uploader's log (R26).
-type LaterMarkers struct {
-	// DiscardedFrom is where the next leader's log begins, or math.MaxInt64 if there is none.
-	DiscardedFrom tiers.Offset
-	// Repeated means that the next leader began at the end of an upload, and so wrote the markers that it records.
-	Repeated bool
-	// Overruled means that no record of the uploader's epoch survives. An election may then have restored an older
-	// log, in which its transactions end differently.
-	Overruled bool
+// Marker is a transaction marker in the log from which a segment was uploaded.
+type Marker struct {
+	Offset tiers.Offset
+	Epoch  tiers.LeaderEpoch // NoEpoch if the segment does not record it
 }
 
-// MarkersAfter judges the markers after seg. find returns the piece that serves an offset.
-func MarkersAfter(
-	seg tiers.RemoteSegment, lineage tiers.Lineage, find func(tiers.Offset) (remoteindex.Piece, bool),
-) LaterMarkers {
-	i := slices.IndexFunc(lineage, func(e tiers.EpochStart) bool { return e.Epoch > seg.CopierEpoch })
-	if i < 0 {
-		return LaterMarkers{DiscardedFrom: math.MaxInt64}
+// MarkerVerdict says what has become of a Marker (R26). It is zero unless the marker is discarded.
+type MarkerVerdict struct {
+	Discarded bool
+	// From is the first offset after the segment at which the log may have another marker in its place.
+	From tiers.Offset
+	// Repeated means that the next leader began at the end of an upload, and so wrote the markers that it records.
+	Repeated bool
+	// OlderEnd is where the log's epochs before the marker's end, if no record of that epoch survives. An election may
+	// have restored those records, with another marker.
+	OlderEnd tiers.Offset
+}
+
+// JudgeMarker judges a marker that seg has or records. find returns the piece of the log that serves an offset.
+func JudgeMarker(
+	m Marker, seg tiers.RemoteSegment, log remoteindex.Truth, find func(tiers.Offset) (remoteindex.Piece, bool),
+) MarkerVerdict {
+	epoch := m.Epoch
+	if epoch == tiers.NoEpoch {
+		epoch = seg.CopierEpoch // the marker's is at most that
 	}
-	next := lineage[i]
-	before, found := find(next.Start - 1)
-	followsUpload := found && before.Segment.End == next.Start && before.Segment.CopierEpoch < next.Epoch
-	return LaterMarkers{
-		DiscardedFrom: max(next.Start, seg.End), Repeated: next.Start <= seg.End || followsUpload,
-		Overruled: i == 0 || lineage[i-1].Epoch != seg.CopierEpoch,
+	next, i := tiers.EpochStart{Start: log.Bound}, len(log.Lineage)
+	if j := slices.IndexFunc(log.Lineage, func(e tiers.EpochStart) bool { return e.Epoch > epoch }); j >= 0 {
+		next, i = log.Lineage[j], j
 	}
+	var v MarkerVerdict
+	if m.Epoch != tiers.NoEpoch && i > 0 && log.Lineage[i-1].Epoch != m.Epoch {
+		v.OlderEnd = next.Start
+	}
+	switch {
+	case i < len(log.Lineage) && next.Start <= m.Offset:
+		before, found := find(next.Start - 1)
+		followsUpload := found && before.Segment.End == next.Start && before.Segment.CopierEpoch < next.Epoch
+		v.Discarded, v.From, v.Repeated = true, max(next.Start, seg.End), next.Start <= seg.End || followsUpload
+	case m.Offset < v.OlderEnd:
+		v.Discarded, v.From = true, seg.End
+	default:
+		return MarkerVerdict{}
+	}
+	return v
 }

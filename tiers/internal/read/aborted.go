@@ -49,10 +49,11 @@ func (rd *Reader) Aborted(ctx context.Context, v *view.View, from, end tiers.Off
 			rd.Damage.NoteRemoteRead(rd.Latest, p, err)
 			return nil, err
 		}
+		var snapshot []byte
 		if p.From < end {
-			l.holders, txns = append(l.holders, s), append(txns, local.AbortedLater(s.meta.Producers)...)
+			l.holders, snapshot = append(l.holders, s), s.meta.Producers
 		}
-		if err := l.add(ctx, p, txns); err != nil {
+		if err := l.add(ctx, p, txns, snapshot); err != nil {
 			return nil, err
 		}
 		if complete {

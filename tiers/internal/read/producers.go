@@ -16,18 +16,17 @@ func (rd *Reader) ProducersAfter(ctx context.Context, p remoteindex.Piece) ([]by
 	if err != nil {
 		return nil, err
 	}
-	v, drop := rd.Latest.Pin()
-	defer drop()
-	if v.Files == nil {
+	v := rd.Latest()
+	if v.Err != nil {
 		return nil, v.Err
 	}
 	if p.End < p.Segment.End {
 		return rd.openTxns(v).ProducersAt(ctx, p.End)
 	}
-	return rd.openTxns(v).Rewritten(ctx, p.Segment, s.meta.Producers)
+	return rd.openTxns(v).Recorded(p.Segment, s.meta.Producers), nil
 }
 
-// openTxns needs a View that is pinned.
+// openTxns returns the Log of v, whose Scan needs v to be pinned.
 func (rd *Reader) openTxns(v *view.View) opentxn.Log {
 	log := opentxn.Cached(rd.Cache, v.Index, v.Whole())
 	log.Scan = func(ctx context.Context, offsets local.Range, visit func(batch.Batch) error) error {
@@ -36,10 +35,13 @@ func (rd *Reader) openTxns(v *view.View) opentxn.Log {
 	return log
 }
 
-// scan visits the committed batches that overlap some offsets.
+// scan visits the committed batches that overlap some offsets, up to the first hole.
 func (rd *Reader) scan(ctx context.Context, v *view.View, offsets local.Range, visit func(batch.Batch) error) error {
 	const pageBytes = 64 << 10
 	for offsets.From < min(offsets.To, v.HighWatermark) {
+		if offsets.From < v.LocalReadStart() && !v.Uploaded(offsets.From, offsets.From+1) {
+			return nil
+		}
 		res, err := rd.readTiers(ctx, v, Request{From: offsets.From, MaxBytes: pageBytes, MinOne: true}, v.HighWatermark)
 		if err != nil || len(res.Records) == 0 {
 			return err

@@ -12,6 +12,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/opentxn"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -40,12 +41,9 @@ func (l *lookup) pass(p remoteindex.Piece, served tiers.Offset) {
 }
 
 // add adds the aborts that a segment names, as far as they hold in the surviving history.
-func (l *lookup) add(ctx context.Context, p remoteindex.Piece, named []local.AbortedTxn) error {
-	named = slices.DeleteFunc(named, func(t local.AbortedTxn) bool { return t.First >= l.end })
-	if len(named) == 0 {
-		return nil
-	}
-	aborts, err := l.openTxns(l.v).Aborts(ctx, p.Segment, servedEnd(l.v, p), named)
+func (l *lookup) add(ctx context.Context, p remoteindex.Piece, index []local.AbortedTxn, snapshot []byte) error {
+	named := opentxn.Named{Segment: p.Segment, Served: servedEnd(l.v, p), Index: index, Snapshot: snapshot}
+	aborts, err := l.openTxns(l.v).Aborts(ctx, named, l.end)
 	l.found = append(l.found, aborts...)
 	return err
 }
@@ -84,7 +82,7 @@ func (l *lookup) checkDecided(ctx context.Context) error {
 		return err
 	}
 	// A later leader may have recorded an abort that the holders lack.
-	if err := l.add(ctx, l.last, local.AbortedLater(s.meta.Producers)); err != nil {
+	if err := l.add(ctx, l.last, nil, s.meta.Producers); err != nil {
 		return err
 	}
 	var first tiers.Offset

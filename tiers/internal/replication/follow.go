@@ -78,13 +78,17 @@ func StartAfterRemote(ctx context.Context, latest view.Source, cache *remote.Cac
 	}
 	resume := plan.ResumeInEpoch(seg, meta.Lineage, b.LogStart, b.Epoch, b.EpochEnd)
 	start := StartAfter(resume, seg, meta)
-	// Inside a segment, it must still know the open transactions, or its index would lack their aborts. The snapshot
-	// shows whether there can be any, unless it describes discarded records.
-	transactional := seg.HasAborted || local.HasTransactions(meta.Producers) || seg.Epochs.EpochFor(resume.At) == b.Epoch
-	if transactional && !resume.UsesProducersOf(seg) {
-		if start.Producers, err = opentxn.Cached(cache, x, resume.Truth()).ProducersAt(ctx, resume.At); err != nil {
-			return later("read the producers before offset %d: %w", resume.At, err)
-		}
+	// Inside a segment, it must still know the open transactions, or its index would lack their aborts.
+	switch log := opentxn.Cached(cache, x, resume.Truth()); {
+	case resume.UsesProducersOf(seg):
+	case seg.HasAborted || local.HasTransactions(meta.Producers):
+		start.Producers, err = log.ProducersAt(ctx, resume.At)
+	case seg.Epochs.EpochFor(resume.At) == b.Epoch: // the snapshot describes discarded records, and so proves little
+		start.Producers, err = log.BeforeGap(ctx, local.Range{From: resume.At, To: view.NoLimit})
+	}
+	if err != nil {
+		return later("read the open transactions in segment [%d,%d): %w; if it is damaged, run `strandline verify`",
+			seg.Base, seg.End, err)
 	}
 	return start, nil
 }
