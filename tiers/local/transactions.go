@@ -185,8 +185,7 @@ func (s *Snapshot) withOutcomes(snapshot []byte, at tiers.Offset) ([]byte, error
 				return false, damage{pos, "the control batch is corrupt"}
 			}
 			if m.ends {
-				o := Outcome{Commit: !m.abort, Marker: h.BaseOffset, Epoch: h.LeaderEpoch, HasEpoch: true}
-				p.byID[h.ProducerID].outcome = o.stored()
+				p.byID[h.ProducerID].outcome = m.outcomeAt(h.BaseOffset, h.LeaderEpoch)
 				delete(missing, h.ProducerID)
 			}
 			return len(missing) > 0, nil
@@ -206,20 +205,6 @@ type Outcome struct {
 	ProducerID int64
 	Commit     bool
 	Marker     tiers.Offset
-	// Epoch is the marker's leader epoch, if HasEpoch is set. It shows whether an election has discarded the marker.
-	Epoch    tiers.LeaderEpoch
-	HasEpoch bool
-}
-
-func (o Outcome) stored() outcome {
-	out := outcome{kind: outcomeAbort, marker: o.Marker}
-	if o.Commit {
-		out.kind = outcomeCommit
-	}
-	if o.HasEpoch {
-		out.epoch = int32(o.Epoch) + 1
-	}
-	return out
 }
 
 // AddOutcomes completes the producer snapshot of f with outcomes whose markers the log may lack. They
@@ -241,7 +226,7 @@ func (s *Snapshot) AddOutcomes(f *SegmentFiles, outcomes []Outcome) error {
 func (p *Producers) Decide(outcomes []Outcome) {
 	for _, o := range outcomes {
 		if _, open := p.open[o.ProducerID]; open {
-			p.byID[o.ProducerID].outcome = o.stored()
+			p.byID[o.ProducerID].outcome = marker{abort: !o.Commit}.outcomeAt(o.Marker, tiers.NoEpoch)
 		}
 	}
 }
@@ -259,16 +244,30 @@ func (p *Producers) Undecide(outcomes []Outcome) {
 func (p *Producers) Outcomes() (out []Outcome) {
 	for _, s := range p.Open() {
 		if s.Decided {
-			o := p.byID[s.ID].outcome
-			out = append(out, Outcome{s.ID, s.Committed, o.marker, tiers.LeaderEpoch(max(o.epoch-1, 0)), o.epoch > 0})
+			out = append(out, Outcome{s.ID, s.Committed, p.byID[s.ID].outcome.marker})
 		}
 	}
 	return out
 }
 
+// MarkerEpoch returns the leader epoch of the marker of one of the Outcomes, or NoEpoch if it was not recorded.
+func (p *Producers) MarkerEpoch(o Outcome) tiers.LeaderEpoch {
+	if one := p.byID[o.ProducerID]; one != nil {
+		return tiers.LeaderEpoch(one.outcome.epoch - 1)
+	}
+	return tiers.NoEpoch
+}
+
 // Undecided returns the producers with an open transaction whose outcome is unknown.
 func (p *Producers) Undecided() []ProducerState {
 	return slices.DeleteFunc(p.Open(), func(s ProducerState) bool { return s.Decided })
+}
+
+func (m marker) outcomeAt(o tiers.Offset, epoch tiers.LeaderEpoch) outcome {
+	if m.abort {
+		return outcome{outcomeAbort, o, int32(epoch) + 1}
+	}
+	return outcome{outcomeCommit, o, int32(epoch) + 1}
 }
 
 // AbortedLater returns the transactions that are open in an uploaded producer snapshot and were

@@ -25,10 +25,12 @@ type Named struct {
 // Aborts returns what those aborts show in this log about the transactions that begin below end. One whose marker is
 // discarded ends before the discarded offsets, and has no LastStable.
 func (l Log) Aborts(ctx context.Context, n Named, end tiers.Offset) (out []local.AbortedTxn, _ error) {
+	var producers *local.Producers
 	var outcomes []local.Outcome
 	later := local.AbortedLater(n.Snapshot)
 	if len(later) > 0 {
-		outcomes = load(n.Snapshot).Outcomes()
+		producers = load(n.Snapshot)
+		outcomes = producers.Outcomes()
 	}
 	for _, t := range slices.Concat(n.Index, later) {
 		if t.First >= min(end, n.Served) {
@@ -40,7 +42,7 @@ func (l Log) Aborts(ctx context.Context, n Named, end tiers.Offset) (out []local
 		}
 		marker := plan.Marker{Offset: t.Last, Epoch: n.Segment.Epochs.EpochFor(t.Last)}
 		if i := slices.IndexFunc(outcomes, func(o local.Outcome) bool { return o.Marker == t.Last }); i >= 0 {
-			marker = markerOf(outcomes[i])
+			marker = markerOf(producers, outcomes[i])
 		}
 		verdict := plan.JudgeMarker(marker, n.Segment, l.Truth, l.Find)
 		committed, err := l.commitsIn(ctx, t.ProducerID, local.Range{From: n.Served, To: verdict.OlderEnd})
@@ -59,11 +61,8 @@ func (l Log) Aborts(ctx context.Context, n Named, end tiers.Offset) (out []local
 	return out, nil
 }
 
-func markerOf(o local.Outcome) plan.Marker {
-	if !o.HasEpoch {
-		return plan.Marker{Offset: o.Marker, Epoch: tiers.NoEpoch}
-	}
-	return plan.Marker{Offset: o.Marker, Epoch: o.Epoch}
+func markerOf(p *local.Producers, o local.Outcome) plan.Marker {
+	return plan.Marker{Offset: o.Marker, Epoch: p.MarkerEpoch(o)}
 }
 
 var errFound = errors.New("the search has ended")
@@ -104,7 +103,7 @@ func (l Log) Recorded(seg tiers.RemoteSegment, snapshot []byte) []byte {
 func (l Log) recorded(seg tiers.RemoteSegment, snapshot []byte, limit tiers.Offset) []byte {
 	producers := load(snapshot)
 	changed := undecide(producers, func(o local.Outcome) bool {
-		verdict := plan.JudgeMarker(markerOf(o), seg, l.Truth, l.Find)
+		verdict := plan.JudgeMarker(markerOf(producers, o), seg, l.Truth, l.Find)
 		if o.Commit {
 			return verdict.Discarded && verdict.From < limit && !verdict.Repeated
 		}
