@@ -203,6 +203,8 @@ func (r *assessment) sift(f RebuildFacts) []Verdict {
 // setAside records the verdicts of the unusable segments and returns the others. known is the highest
 // end offset of the log's finished uploads that are missing or being deleted.
 func (r *assessment) setAside(verdicts []Verdict) (good []Found, known tiers.Offset) {
+	good = make([]Found, 0, len(r.found))
+	r.Judged = slices.Grow(r.Judged, len(r.found))
 	for i, s := range r.found {
 		v := verdicts[i]
 		if v != Elsewhere && v != Invalid {
@@ -258,7 +260,7 @@ func fits(s Found) bool {
 
 // pieces returns the safe ranges of the segments that have one, by offset.
 func (r *Rebuilt) pieces(good []Found, t remoteindex.Truth) []remoteindex.Piece {
-	var out []remoteindex.Piece
+	out := make([]remoteindex.Piece, 0, len(good))
 	for _, s := range good {
 		from, end := remoteindex.SafeRange(s.Segment, t)
 		switch {
@@ -332,7 +334,7 @@ func choose(runs []Range, p Prefer) Range {
 
 // keep assigns verdicts to the segments of the pieces and creates the rows of those that are kept.
 func (r *Rebuilt) keep(f RebuildFacts, pieces []remoteindex.Piece, resume Resume) {
-	var rows []tiers.RemoteSegment
+	rows := make([]tiers.RemoteSegment, 0, len(pieces))
 	for _, p := range pieces {
 		if p.From >= resume.LogStart && p.End <= resume.At {
 			rows = append(rows, p.Segment)
@@ -346,6 +348,7 @@ func (r *Rebuilt) keep(f RebuildFacts, pieces []remoteindex.Piece, resume Resume
 	for _, s := range index.Unreferenced() {
 		redundant[s.ID] = true
 	}
+	r.Rows = slices.Grow(r.Rows, len(rows))
 	for _, s := range rows {
 		if redundant[s.ID] {
 			r.setVerdict(s, Redundant)

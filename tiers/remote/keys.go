@@ -1,8 +1,8 @@
 package remote
 
 import (
+	"encoding/hex"
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 
@@ -21,6 +21,10 @@ const (
 	topicsPrefix  = "topics/"
 	recordsEnding = ".log"
 	metaEnding    = ".meta"
+
+	numberWidth  = 10
+	offsetWidth  = 20
+	maxObjectKey = 131 // the length of the key of a metadata object
 )
 
 // maxKeyPart is the length limit of a path component in versitygw and common file systems, minus
@@ -31,14 +35,35 @@ const maxKeyPart = 200
 const maxKey = 1024
 
 // SegmentKey returns the key of the records object of seg.
-func SegmentKey(seg tiers.RemoteSegment) string { return segmentStem(seg) + recordsEnding }
+func SegmentKey(seg tiers.RemoteSegment) string { return objectKey(seg, false) }
 
 // MetaKey returns the key of the metadata object of seg.
-func MetaKey(seg tiers.RemoteSegment) string { return segmentStem(seg) + metaEnding }
+func MetaKey(seg tiers.RemoteSegment) string { return objectKey(seg, true) }
 
-func segmentStem(seg tiers.RemoteSegment) string {
-	return fmt.Sprintf("%s%010d/%020d-%010d-%s", PartitionPrefix(seg.Partition), max(0, seg.Gen), max(0, seg.Base),
-		max(0, seg.CopierEpoch), seg.ID.Hex())
+func objectKey(seg tiers.RemoteSegment, meta bool) string {
+	name := SegmentName{seg.Partition, seg.Gen, seg.Base, seg.CopierEpoch, seg.ID, meta}
+	return string(name.appendKey(make([]byte, 0, maxObjectKey)))
+}
+
+// appendKey avoids fmt, as ParseKey avoids regexp, because a rebuild calls both several times for each object.
+func (n SegmentName) appendKey(b []byte) []byte {
+	b = hex.AppendEncode(append(b, topicsPrefix...), n.Partition.Topic[:])
+	b = appendPadded(append(b, '/'), int64(n.Partition.Index), numberWidth)
+	b = appendPadded(append(b, '/'), int64(n.Gen), numberWidth)
+	b = appendPadded(append(b, '/'), int64(n.Base), offsetWidth)
+	b = appendPadded(append(b, '-'), int64(n.Epoch), numberWidth)
+	b = hex.AppendEncode(append(b, '-'), n.ID[:])
+	if n.Meta {
+		return append(b, metaEnding...)
+	}
+	return append(b, recordsEnding...)
+}
+
+// appendPadded writes a negative number as 0.
+func appendPadded(b []byte, n int64, width int) []byte {
+	const zeros = "00000000000000000000"
+	digits := strconv.AppendInt(make([]byte, 0, offsetWidth), max(0, n), 10)
+	return append(append(b, zeros[:width-len(digits)]...), digits...)
 }
 
 // TopicPrefix returns the key prefix of all segments of a topic.
@@ -59,36 +84,30 @@ type SegmentName struct {
 	Meta      bool // the metadata object, not the records
 }
 
-var segmentKey = regexp.MustCompile(`^topics/([0-9a-f]{32})/([0-9]{10})/([0-9]{10})/([0-9]{20})-([0-9]{10})-([0-9a-f]{32})\.(log|meta)$`)
-
 // ParseKey parses a key from SegmentKey or MetaKey. It returns ErrBadKey for any other key.
 func ParseKey(key string) (SegmentName, error) {
-	m := segmentKey.FindStringSubmatch(key)
-	if m == nil {
+	// Errors can be ignored, because only a well-formed key equals the one that is built from its fields.
+	rest := strings.TrimPrefix(key, topicsPrefix)
+	next := func(separator string) (field string) {
+		field, rest, _ = strings.Cut(rest, separator)
+		return field
+	}
+	number := func(separator string) int64 {
+		n, _ := strconv.ParseInt(next(separator), 10, 64)
+		return n
+	}
+	var n SegmentName
+	_, _ = hex.AppendDecode(n.Partition.Topic[:0], []byte(next("/")))
+	n.Partition.Index = int32(number("/"))
+	n.Gen = tiers.HistoryGen(number("/"))
+	n.Base = tiers.Offset(number("-"))
+	n.Epoch = tiers.LeaderEpoch(number("-"))
+	_, _ = hex.AppendDecode(n.ID[:0], []byte(next(".")))
+	n.Meta = strings.HasSuffix(key, metaEnding)
+	if string(n.appendKey(make([]byte, 0, maxObjectKey))) != key {
 		return SegmentName{}, fmt.Errorf("%w: %q is not the key of a segment", ErrBadKey, key)
 	}
-	topic, err := tiers.ParseTopicID(m[1])
-	if err != nil {
-		return SegmentName{}, fmt.Errorf("%w: parse segment key %q: %w", ErrBadKey, key, err)
-	}
-	id, err := tiers.ParseSegmentID(m[6])
-	if err != nil {
-		return SegmentName{}, fmt.Errorf("%w: parse segment key %q: %w", ErrBadKey, key, err)
-	}
-	var numbers [4]int64
-	for i, bits := range []int{32, 32, 64, 32} {
-		if numbers[i], err = strconv.ParseInt(m[2+i], 10, bits); err != nil {
-			return SegmentName{}, fmt.Errorf("%w: parse segment key %q: %w", ErrBadKey, key, err)
-		}
-	}
-	return SegmentName{
-		Partition: tiers.PartitionID{Topic: topic, Index: int32(numbers[0])},
-		Gen:       tiers.HistoryGen(numbers[1]),
-		Base:      tiers.Offset(numbers[2]),
-		Epoch:     tiers.LeaderEpoch(numbers[3]),
-		ID:        id,
-		Meta:      m[7] == metaEnding[1:],
-	}, nil
+	return n, nil
 }
 
 // CheckKey returns ErrBadKey unless key is portable across object stores. Each slash-separated part
