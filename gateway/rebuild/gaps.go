@@ -12,7 +12,6 @@ import (
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/opentxn"
 	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/plan"
@@ -39,21 +38,22 @@ func (r *run) reconcileGaps(t *control.Topic, p *control.Partition, res *plan.Ju
 
 // storeLost writes the accepted losses to the bucket, where later rebuilds find them.
 func (r *run) storeLost(ctx context.Context) error {
+	var uploads map[tiers.PartitionID][]tiers.RemoteSegment
+	if len(r.lost) > 0 {
+		uploads = finishedUploads(r.state)
+	}
 	for _, m := range r.lost {
-		log, err := r.openTxns(m.Segment)
+		log, err := r.openTxns(m.Segment, uploads[m.Segment.Partition])
 		if err != nil {
 			return err
 		}
-		gap := local.Range{From: m.Segment.Base, To: m.Segment.End}
-		if m.Producers, err = log.BeforeGap(ctx, gap); err != nil {
-			return unavailable(r.bucket, err)
-		}
 		m.Cluster = r.state.Cluster
-		rows, err := partition.StoreLostRange(ctx, r.bucket, m, func() tiers.SegmentID { return tiers.SegmentID(uuid.New()) })
+		rows, err := partition.StoreLoss(ctx, log, m, func() tiers.SegmentID { return tiers.SegmentID(uuid.New()) })
 		if err != nil {
 			return unavailable(r.bucket, err)
 		}
 		r.state.Segments = append(r.state.Segments, rows...)
+		uploads[m.Segment.Partition] = append(uploads[m.Segment.Partition], rows...)
 	}
 	err := r.recordForReplicas()
 	r.state.Sort()
@@ -61,13 +61,10 @@ func (r *run) storeLost(ctx context.Context) error {
 }
 
 // openTxns returns what the finished segments of seg's log show about its open transactions.
-func (r *run) openTxns(seg tiers.RemoteSegment) (opentxn.Log, error) {
-	var rows []tiers.RemoteSegment
+func (r *run) openTxns(seg tiers.RemoteSegment, rows []tiers.RemoteSegment) (opentxn.Log, error) {
 	truth := remoteindex.Truth{Lineage: r.lineages[seg.Partition], Bound: seg.End}
-	for _, s := range r.state.Segments {
-		if s.Partition == seg.Partition && s.Gen == seg.Gen && s.State == tiers.CopyFinished {
-			rows, truth.Bound = append(rows, s), max(truth.Bound, s.End)
-		}
+	for _, s := range rows {
+		truth.Bound = max(truth.Bound, s.End)
 	}
 	index, err := remoteindex.New(seg.Partition, seg.Gen, rows)
 	if err != nil {

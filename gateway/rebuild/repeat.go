@@ -20,6 +20,10 @@ type repeat struct {
 }
 
 func (r *run) repeatUploads(ctx context.Context) error {
+	if len(r.repeats) == 0 {
+		return nil
+	}
+	uploads := finishedUploads(r.state)
 	for _, p := range r.repeats {
 		key := remote.SegmentKey(p.source)
 		body := scanner.Body(ctx, r.bucket, remote.Object{Key: key, Size: p.source.Size})
@@ -28,7 +32,7 @@ func (r *run) repeatUploads(ctx context.Context) error {
 			return fmt.Errorf("read %s, which must be copied to keep the partition's history: %w; if the object is archived, "+
 				"restore it and repeat this command", key, err)
 		}
-		if err := r.repeatUpload(ctx, p, remote.WithCRC(body, crc)); err != nil {
+		if err := r.repeatUpload(ctx, p, uploads[p.source.Partition], remote.WithCRC(body, crc)); err != nil {
 			return fmt.Errorf("copy %s, which records the partition's history: %w", key, err)
 		}
 	}
@@ -36,7 +40,7 @@ func (r *run) repeatUploads(ctx context.Context) error {
 }
 
 // repeatUpload keeps the checksums of the source, so any damage in its records stays as detectable as it was.
-func (r *run) repeatUpload(ctx context.Context, p repeat, body remote.Body) error {
+func (r *run) repeatUpload(ctx context.Context, p repeat, rows []tiers.RemoteSegment, body remote.Body) error {
 	var m *remote.SegmentMeta
 	decode := func(raw []byte) (err error) {
 		m, err = remote.DecodeMeta(raw)
@@ -46,7 +50,7 @@ func (r *run) repeatUpload(ctx context.Context, p repeat, body remote.Body) erro
 	if err = cmp.Or(err, damage); err != nil {
 		return err
 	}
-	log, err := r.openTxns(p.source)
+	log, err := r.openTxns(p.source, rows)
 	if err != nil {
 		return err
 	}

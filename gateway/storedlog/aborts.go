@@ -7,7 +7,6 @@ import (
 	"math"
 	"slices"
 	"sort"
-	"time"
 
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
@@ -49,12 +48,12 @@ func (l *Log) aborts(ctx context.Context) (aborts, error) {
 	}
 	all := slices.Clone(l.Aborted)
 	for p := range l.Pieces(0, l.segmentsEnd()) {
-		if gap, ok := l.gapAt(p.End); ok {
-			open, err := l.abortedBefore(ctx, gap)
-			if err != nil {
-				return nil, err
-			}
-			all = append(all, open...)
+		gap, err := l.gapAfter(ctx, p)
+		if err == nil && gap.From < gap.To {
+			all, err = l.addAbortedBy(ctx, gap, all)
+		}
+		if err != nil {
+			return nil, err
 		}
 		if !p.Segment.HasAborted {
 			continue
@@ -74,48 +73,84 @@ func (l *Log) aborts(ctx context.Context) (aborts, error) {
 	return l.markers, nil
 }
 
-// gapAt returns the offsets from the end of a piece on that no segment has. The markers after the last segment of a
-// classic log are missing too, whereas those after a range of the trash are in the live log.
-func (l *Log) gapAt(at tiers.Offset) (gap local.Range, ok bool) {
-	gap = local.Range{From: at, To: math.MaxInt64}
-	if next, found := l.pieceFrom(at); found {
-		gap.To = next.From
-		return gap, gap.To > at && at < l.segmentsEnd()
-	}
-	return gap, at < l.segmentsEnd() || l.Index != nil && l.WAL == nil
-}
-
-// abortedBefore returns the transactions that are open before a gap, unless they are known to be committed. They count
-// as aborted, as they do once the loss is accepted.
-func (l *Log) abortedBefore(ctx context.Context, gap local.Range) (out []local.AbortedTxn, _ error) {
-	snapshot, err := l.openTxns().BeforeGap(ctx, gap)
-	if err != nil {
-		return nil, err
-	}
-	producers, err := local.LoadProducers(l.ID.String(), snapshot, time.Time{})
-	if err != nil {
-		return nil, err
-	}
-	for _, p := range producers.Open() {
-		if !p.Committed {
-			out = append(out, local.AbortedTxn{ProducerID: p.ID, First: p.OpenFrom, Last: gap.From - 1})
+// gapAfter returns the offsets after a piece whose markers are missing, which may be none. That includes all after the
+// last segment of a classic log.
+func (l *Log) gapAfter(ctx context.Context, p remoteindex.Piece) (none local.Range, _ error) {
+	next, found := l.pieceFrom(p.End)
+	switch {
+	case found && next.From > p.End && p.End < l.segmentsEnd():
+		return local.Range{From: p.End, To: next.From}, nil
+	case found && p.End < l.segmentsEnd():
+		if next.Segment.MaxTimestamp >= 0 { // it has records
+			return none, nil
 		}
+		m, err := l.metaIfIntact(ctx, next.Segment)
+		if err != nil || m != nil && !opentxn.IsUnmarkedLoss(m.Segment, m.Producers) {
+			return none, err
+		}
+		return local.Range{From: p.End, To: next.End}, nil
+	case p.End < l.segmentsEnd(), l.Index != nil && l.WAL == nil:
+		return local.Range{From: p.End, To: math.MaxInt64}, nil
+	case l.Index == nil && len(l.History.Lineage) > 0:
+		// Chosen pieces can end inside a segment, whose later records still show how their transactions have ended.
+		m, err := l.metaIfIntact(ctx, p.Segment)
+		if m != nil {
+			p.End = l.servedEnd(m.Segment, p.End)
+		}
+		return local.Range{From: p.End, To: math.MaxInt64}, err
 	}
-	return out, nil
+	return none, nil
 }
 
-// ownAborts returns what the aborts in a segment's index and snapshot show in this log.
-func (l *Log) ownAborts(ctx context.Context, named opentxn.Named) (aborts, error) {
-	named.Served = named.Segment.End
-	if l.Index != nil {
-		_, named.Served = remoteindex.SafeRange(named.Segment, l.Truth)
+// metaIfIntact is Meta for a segment whose damage must not keep the others from being read.
+func (l *Log) metaIfIntact(ctx context.Context, seg tiers.RemoteSegment) (*remote.SegmentMeta, error) {
+	m, err := l.Meta(ctx, seg)
+	if errors.Is(err, remote.ErrNotFound) || errors.Is(err, remote.ErrChecksum) {
+		return nil, nil
 	}
-	all, err := l.openTxns().Aborts(ctx, named, math.MaxInt64)
-	return newAborts(all), err
+	return m, err
+}
+
+// addAbortedBy adds the transactions that a gap aborts once its loss is accepted.
+func (l *Log) addAbortedBy(ctx context.Context, gap local.Range, all []local.AbortedTxn) ([]local.AbortedTxn, error) {
+	state, err := l.openTxns().ProducersAt(ctx, gap.From)
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range state.AbortedBy(gap.To) {
+		all = append(all, local.AbortedTxn{ProducerID: p.ID, First: p.OpenFrom, Last: gap.From - 1})
+	}
+	return all, nil
+}
+
+// history returns the log from which the pieces are.
+func (l *Log) history() remoteindex.Truth {
+	if l.Index == nil {
+		return l.History
+	}
+	return l.Truth
+}
+
+// servedEnd returns the offset from which an election has discarded the records of a segment, or else its end. The
+// records below known are part of the log.
+func (l *Log) servedEnd(seg tiers.RemoteSegment, known tiers.Offset) tiers.Offset {
+	if len(l.history().Lineage) == 0 {
+		return seg.End
+	}
+	_, end := remoteindex.SafeRange(seg, l.history())
+	return min(max(end, known), seg.End)
 }
 
 func (l *Log) openTxns() opentxn.Log {
-	return opentxn.Log{Bucket: l.Bucket, Meta: l.Meta, Find: l.pieceAt, Truth: l.Truth, Scan: l.scan}
+	find := func(at tiers.Offset) (remoteindex.Piece, bool) {
+		if last := len(l.Chosen) - 1; last >= 0 && l.Chosen[last].End <= at && at < l.Chosen[last].Segment.End {
+			p := l.Chosen[last] // see gapAfter
+			p.End = at + 1
+			return p, true
+		}
+		return l.pieceAt(at)
+	}
+	return opentxn.Log{Bucket: l.Bucket, Meta: l.Meta, Find: find, Truth: l.history(), Scan: l.scan}
 }
 
 // scan visits the batches of the segments that overlap some offsets, up to the first gap.

@@ -46,6 +46,8 @@ type Log struct {
 	Gen    tiers.HistoryGen
 	Index  *remoteindex.Index
 	Chosen []remoteindex.Piece // in order; they replace a nil Index
+	// History is the log from which Chosen were taken. Without its lineage, no transaction marker counts as discarded.
+	History remoteindex.Truth
 	// Truth selects the parts of the segments that belong to the log. Its Bound is the log end.
 	Truth remoteindex.Truth
 	Gaps  []seal.Range // offsets whose records are missing, which Read skips

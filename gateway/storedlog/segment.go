@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
@@ -45,10 +46,11 @@ func (l *Log) readPiece(ctx context.Context, p remoteindex.Piece, visit func(bat
 	if err != nil {
 		return corrupt(remote.MetaKey(p.Segment), err)
 	}
-	own, err := l.ownAborts(ctx, opentxn.Named{Segment: p.Segment, Index: txns, Snapshot: m.Producers})
-	if err != nil {
+	named := opentxn.Named{Segment: m.Segment, Served: l.servedEnd(m.Segment, p.End), Index: txns, Snapshot: m.Producers}
+	if txns, err = l.openTxns().Aborts(ctx, named, math.MaxInt64); err != nil {
 		return err
 	}
+	own := newAborts(txns)
 	seg := p.Segment
 	seg.Size = m.Segment.Size
 	err = scanner.New(ctx, l.Bucket, seg, m).Batches(func(b batch.Batch) error {

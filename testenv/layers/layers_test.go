@@ -149,7 +149,7 @@ var arrows = map[string]string{
 		"tiers/internal/upload tiers/internal/view tiers/plan",
 	"tiers/internal/replication": "seal tiers tiers/batch tiers/local tiers/plan tiers/remote remoteindex " +
 		"tiers/internal/fault tiers/internal/read tiers/internal/upload tiers/internal/view tiers/opentxn",
-	"tiers/internal/upload": "tiers/scanner " +
+	"tiers/internal/upload": "tiers/scanner tiers/opentxn " +
 		"tiers tiers/batch tiers/local tiers/remote remoteindex tiers/internal/fault " +
 		"tiers/internal/crcjoin",
 	"tiers/internal/view": "tiers tiers/batch tiers/local tiers/plan tiers/wal remoteindex tiers/eviction " +

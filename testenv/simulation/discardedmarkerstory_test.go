@@ -1,8 +1,8 @@
 package simulation
 
 // Random variations of discardedmarkers_test.go. Two replicas take turns in unclean elections while transactions span
-// their segments. The markers that the final log has then decide what a consumer or a restore may see, also after the
-// loss of a segment.
+// their segments. The markers that the final log has then decide what a consumer or a restore may see, also from the
+// trash and after the loss of segments.
 
 import (
 	"fmt"
@@ -12,9 +12,11 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway"
+	admin "github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	owner "github.com/strandline-io/strandline/tiers/partition"
+	"github.com/strandline-io/strandline/tiers/remote"
 )
 
 const defaultDiscardedMarkers = 4
@@ -37,6 +39,8 @@ type markerStory struct {
 	producers     []*txnProducer
 	open          map[*txnProducer]bool
 	waits         int
+	rolls         bool // after most steps, so that a gap has few offsets
+	lost          []tiers.RemoteSegment
 }
 
 // loggedRecord is a record of the final log. Without a transaction, marker is its own offset.
@@ -48,9 +52,16 @@ type loggedRecord struct {
 
 func (s *markerStory) play() {
 	log, first := s.beginAtOffset1(true, s.leader, s.other)
-	s.log, s.producers = log, []*txnProducer{first, s.patientProducerOf("other")}
+	s.log = log
+	s.producers = []*txnProducer{first, s.patientProducerOf("other"), s.patientProducerOf("third")}[:2+s.draw.below(2)]
 	s.open = map[*txnProducer]bool{first: true}
-	for range 3 + s.draw.below(3) {
+	rounds := 3 + s.draw.below(3)
+	s.rolls = s.draw.oneIn(2)
+	if s.draw.oneIn(2) {
+		s.discardMarkers()
+		rounds -= 3
+	}
+	for range rounds {
 		for range 1 + s.draw.below(7) {
 			s.step()
 		}
@@ -71,32 +82,76 @@ func (s *markerStory) play() {
 	}
 	records := s.records()
 	s.segments()
-	s.check(records, tiers.RemoteSegment{})
+	s.check(records)
 	s.leader.evictAll(s.log)
-	s.check(records, tiers.RemoteSegment{})
+	s.check(records)
 	if s.draw.oneIn(3) {
 		s.merge()
-		s.check(records, tiers.RemoteSegment{})
+		s.check(records)
 	}
-	s.loseAndAccept(records)
+	if s.draw.oneIn(4) {
+		s.restoreFromTrash(records)
+	} else {
+		s.loseAndAccept(records)
+	}
 }
 
 func (s *markerStory) view() *owner.View { return s.awaitLeader(s.log).View() }
+
+// discardMarkers ends a transaction of each producer on the leader alone, and elects the other replica.
+func (s *markerStory) discardMarkers() {
+	for _, pr := range s.producers {
+		s.write(pr)
+		s.rollSometimes(s.leader, s.other)
+	}
+	s.stopNodes(s.other)
+	s.awaitInSync(s.log, s.leader)
+	for _, pr := range s.producers {
+		if s.draw.oneIn(3) {
+			s.produce(s.log, "discarded")
+		}
+		s.end(pr)
+		s.rollSometimes(s.leader)
+	}
+	s.failOver(s.log, s.other, s.leader)
+	s.leader, s.other = s.other, s.leader
+	for range s.draw.below(4) {
+		s.step()
+	}
+	s.waits++
+	s.sleep(5 * time.Minute) // it aborts the transactions whose markers it lacks
+	s.rollSometimes(s.leader)
+}
+
+func (s *markerStory) rollSometimes(replicas ...*machine) {
+	s.sleep(time.Second) // for the markers
+	for _, m := range replicas {
+		if !s.draw.oneIn(4) && (s.rolls || s.draw.oneIn(2)) {
+			s.note("%s rolls at offset %d", m.name, s.view().LogEnd)
+			m.rollOwn()
+		}
+	}
+	s.sleep(time.Second) // for the uploads
+}
+
+func (s *markerStory) write(pr *txnProducer) {
+	s.note("%s writes at offset %d", pr.name, s.view().LogEnd)
+	pr.sequence[s.log] = 0 // an election may have discarded its batches
+	for _, known := range checked(s.awaitLeader(s.log).Producers(s.ctx, false))(s.world) {
+		if known.ID == pr.id {
+			pr.sequence[s.log] = known.LastSequence + 1
+		}
+	}
+	pr.begin(true, s.log)
+	s.open[pr] = true
+}
 
 func (s *markerStory) step() {
 	switch pr := pick(s.draw, s.producers); s.draw.below(7) {
 	case 0:
 		s.produce(s.log, "plain")
 	case 1, 2:
-		s.note("%s writes at offset %d", pr.name, s.view().LogEnd)
-		pr.sequence[s.log] = 0 // an election may have discarded its batches
-		for _, known := range checked(s.awaitLeader(s.log).Producers(s.ctx, false))(s.world) {
-			if known.ID == pr.id {
-				pr.sequence[s.log] = known.LastSequence + 1
-			}
-		}
-		pr.begin(true, s.log)
-		s.open[pr] = true
+		s.write(pr)
 	case 3, 4:
 		if s.open[pr] {
 			s.end(pr)
@@ -107,6 +162,9 @@ func (s *markerStory) step() {
 			s.note("%s rolls at offset %d", m.name, s.view().LogEnd)
 			m.rollOwn()
 		}
+	}
+	if s.rolls {
+		s.rollSometimes(s.leader)
 	}
 	s.sleep(time.Second) // for the markers and the uploads
 }
@@ -190,28 +248,28 @@ func (s *markerStory) records() (all []loggedRecord) {
 	return all
 }
 
-// check allows a committed record to be missing only if it, its marker or the offsets between them are in lost.
-func (s *markerStory) check(records []loggedRecord, lost tiers.RemoteSegment) {
-	s.checkShown("a consumer", records, lost, slices.Collect(maps.Keys(s.committedKeys("t"))))
-	s.checkShown("a restore", records, lost, s.restoredOffsets())
+// check allows a committed record to be missing only if it, its marker or the offsets between them are in s.lost.
+func (s *markerStory) check(records []loggedRecord) {
+	s.checkShown("a consumer", records, slices.Collect(maps.Keys(s.committedKeys("t"))))
+	s.checkShown("a restore", records, s.restoredOffsets())
 	s.read(owner.ReadRequest{Isolation: owner.ReadCommitted}, func(_ batch.Batch, res owner.ReadResult) {
 		for _, t := range res.Aborted { // compaction removes what these cover, beyond this read too
 			for _, r := range records {
 				covered := t.ProducerID == r.producer && t.First <= r.offset && r.offset <= t.Last
-				s.require(!covered || !r.committed || r.touches(lost), "%+v covers the committed %+v", t, r)
+				s.require(!covered || !r.committed || r.touches(s.lost), "%+v covers the committed %+v", t, r)
 			}
 		}
 	})
 }
 
-func (r loggedRecord) touches(lost tiers.RemoteSegment) bool {
-	return r.offset < lost.End && lost.Base <= r.marker
+func (r loggedRecord) touches(lost []tiers.RemoteSegment) bool {
+	return slices.ContainsFunc(lost, func(l tiers.RemoteSegment) bool { return r.offset < l.End && l.Base <= r.marker })
 }
 
-func (s *markerStory) checkShown(to string, records []loggedRecord, lost tiers.RemoteSegment, shown []tiers.Offset) {
+func (s *markerStory) checkShown(to string, records []loggedRecord, shown []tiers.Offset) {
 	for _, r := range records {
 		isShown := slices.Contains(shown, r.offset)
-		s.require(isShown == r.committed || r.committed && r.touches(lost), "%s sees %v, despite %+v", to, shown, r)
+		s.require(isShown == r.committed || r.committed && r.touches(s.lost), "%s sees %v, despite %+v", to, shown, r)
 	}
 }
 
@@ -224,14 +282,56 @@ func (s *markerStory) segments() []tiers.RemoteSegment {
 	return rows
 }
 
-func (s *markerStory) loseAndAccept(records []loggedRecord) {
-	lost := pick(s.draw, s.segments())
-	if lost.End >= s.view().LogEnd {
-		return
+// restoreFromTrash restores a trimmed prefix, or the whole topic after a trim and its deletion.
+func (s *markerStory) restoreFromTrash(records []loggedRecord) {
+	end, api := 1+tiers.Offset(s.draw.below(int64(s.view().LogEnd)-1)), s.leader.admin()
+	s.note("a trim removes the offsets below %d", end)
+	checked(api.Trim(s.ctx, "t", 0, admin.Trim{To: new(admin.Position(end)), Confirm: true}))(s.world)
+	if s.draw.oneIn(2) {
+		s.must(s.leader.broker().DeleteTopic(s.ctx, s.log.id().Topic))
 	}
-	s.note("the bucket loses [%d,%d)", lost.Base, lost.End)
-	s.loseSegment(lost)
-	s.checkShown("a restore", records, lost, s.restoredOffsets())
+	checked(api.RestoreTopic(s.ctx, admin.NewRestore{Topic: "t", As: "back"}))(s.world)
+	var shown []tiers.Offset
+	for offset := range s.restored() {
+		shown = append(shown, tiers.Offset(offset))
+	}
+	s.checkShown("a restore from the trash", records, shown)
+}
+
+// damage deletes or corrupts the objects of up to three segments, other than the last one. It reports whether a listing
+// shows all of that.
+func (s *markerStory) damage() (listed bool) {
+	rows, end, listed := s.segments(), s.view().LogEnd, true
+	s.crashRunning()
+	i := s.draw.below(int64(len(rows)))
+	for range 1 + s.draw.below(3) {
+		row := rows[i%int64(len(rows))]
+		i += pick(s.draw, []int64{1, 1, 2})
+		if row.End >= end || slices.ContainsFunc(s.lost, func(l tiers.RemoteSegment) bool { return l.ID == row.ID }) {
+			continue
+		}
+		s.lost = append(s.lost, row)
+		switch s.draw.below(6) {
+		case 0:
+			s.note("the bucket loses the records of [%d,%d)", row.Base, row.End)
+			s.must(s.bucket.Delete(s.ctx, remote.SegmentKey(row)))
+		case 1:
+			s.note("the bucket corrupts the last batch of [%d,%d)", row.Base, row.End)
+			s.must(s.bucket.FlipBit(remote.SegmentKey(row), row.Size-1))
+			listed = false
+		default:
+			s.note("the bucket loses [%d,%d)", row.Base, row.End)
+			s.loseSegment(row)
+		}
+	}
+	return listed
+}
+
+func (s *markerStory) loseAndAccept(records []loggedRecord) {
+	listed := s.damage()
+	if listed {
+		s.checkShown("a restore", records, s.restoredOffsets())
+	}
 	if s.draw.oneIn(3) {
 		s.rebuildEverything(gateway.RebuildDeps{AcceptLoss: true})
 	} else {
@@ -248,6 +348,10 @@ func (s *markerStory) loseAndAccept(records []loggedRecord) {
 		}
 		s.passStatus(func(string) bool { return true })
 	}
+	if !listed {
+		s.verifyDeeply(s.log)
+		s.passStatus(func(string) bool { return true })
+	}
 	s.awaitLeader(s.log)
-	s.check(records, lost)
+	s.check(records)
 }

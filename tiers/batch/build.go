@@ -55,6 +55,9 @@ func Gap(base, next tiers.Offset, epoch tiers.LeaderEpoch) []byte {
 	return out
 }
 
+// IsGap reports whether h is that of a batch from Gap.
+func (h Header) IsGap() bool { return h.Count == 0 && h.MaxTimestamp < 0 }
+
 func buildable(recs []Record) error {
 	if len(recs) == 0 {
 		return tiers.E(tiers.InvalidRecord, "build batch", "", "a batch needs at least one record")

@@ -35,6 +35,12 @@ func (m Marker) Batch(at time.Time) ([]byte, error) {
 	}.Build([]batch.Record{record})
 }
 
+// IsCommit reports whether a control batch commits a transaction.
+func IsCommit(b []byte) (bool, error) {
+	m, err := readMarker(batch.NewDecoder(0), b)
+	return m.ends && !m.abort, err
+}
+
 // ProducerState describes one producer of a partition.
 type ProducerState struct {
 	ID               int64

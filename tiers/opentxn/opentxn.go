@@ -7,9 +7,10 @@
 package opentxn
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"math"
+	"slices"
 	"time"
 
 	"github.com/strandline-io/strandline/remoteindex"
@@ -28,8 +29,10 @@ type Log struct {
 	// Find returns the piece that serves an offset. Its End is that of its segment's served part.
 	Find  func(tiers.Offset) (remoteindex.Piece, bool)
 	Truth remoteindex.Truth // without a lineage, only discarded records show that a marker is discarded
-	// Scan visits the batches that overlap some offsets, in any tier, up to the first gap. Only Aborts needs it.
-	Scan func(ctx context.Context, offsets local.Range, visit func(batch.Batch) error) error
+
+	// Only Aborts needs these. Scan visits the batches that overlap some offsets, in any tier, up to the first loss.
+	Scan   func(ctx context.Context, offsets local.Range, visit func(batch.Batch) error) error
+	Sealed bool // no election discards a marker of the last epoch
 }
 
 // Indexed returns the Log that t selects from an index. Only the methods without a context work until Bucket and Meta
@@ -51,61 +54,106 @@ func Cached(c *remote.Cache, x *remoteindex.Index, t remoteindex.Truth) Log {
 	return l
 }
 
-// ProducersAt returns the producer snapshot at an offset, or nil if no segment serves the offset before it. Inside a
-// segment, this reads the records before the offset.
-func (l Log) ProducersAt(ctx context.Context, at tiers.Offset) ([]byte, error) {
-	return l.producersAt(ctx, local.Range{From: at, To: math.MaxInt64})
+// ProducersAt returns the state at an offset. It starts from the last producer snapshot before that offset, and reads
+// the records in between. There are some inside a segment, and after one that has no snapshot.
+func (l Log) ProducersAt(ctx context.Context, at tiers.Offset) (*State, error) {
+	type step struct {
+		remoteindex.Piece
+		until tiers.Offset
+		meta  *remote.SegmentMeta // nil if it is damaged
+	}
+	var steps []step
+	var state *State
+	for {
+		p, ok := l.Find(at - 1)
+		if !ok {
+			state = &State{Producers: load(nil), Partial: at > l.Truth.Start}
+			break
+		}
+		meta, err := l.Meta(ctx, p.Segment)
+		if err != nil && !fault.InObject(err) {
+			return nil, err
+		}
+		if err != nil {
+			meta = nil
+		} else if p.Segment.End == at && isSnapshot(meta.Producers) {
+			state = l.judged(p.Segment, meta.Producers)
+			break
+		}
+		steps, at = append(steps, step{p, at, meta}), p.Segment.Base
+	}
+	for _, s := range slices.Backward(steps) {
+		if err := l.replay(ctx, state, s.Piece, s.until, s.meta); err != nil {
+			return nil, err
+		}
+	}
+	return state, nil
 }
 
-// BeforeGap is ProducersAt for the start of some missing offsets. The undecided transactions are those whose markers
-// may be among them. The snapshot is also nil if the segment before them is damaged.
-func (l Log) BeforeGap(ctx context.Context, gap local.Range) ([]byte, error) {
-	snapshot, err := l.producersAt(ctx, gap)
-	if err == nil {
-		_, err = local.LoadProducers("", snapshot, time.Time{})
-	}
-	if fault.InObject(err) {
-		return nil, nil
-	}
-	return snapshot, err
-}
-
-func (l Log) producersAt(ctx context.Context, next local.Range) ([]byte, error) {
-	p, ok := l.Find(next.From - 1)
-	if !ok {
-		return nil, nil
-	}
-	if p.Segment.End != next.From {
-		return l.replay(ctx, p, next)
-	}
-	meta, err := l.Meta(ctx, p.Segment)
+// SnapshotAt is ProducersAt for a log or a segment that keeps the result. It fails if a transaction may be missing.
+func (l Log) SnapshotAt(ctx context.Context, at tiers.Offset) ([]byte, error) {
+	state, err := l.ProducersAt(ctx, at)
 	if err != nil {
 		return nil, err
 	}
-	return l.recorded(p.Segment, meta.Producers, next.To), nil
+	return state.Snapshot(), state.Damage
+}
+
+func isSnapshot(b []byte) bool {
+	_, err := local.LoadProducers("", b, time.Time{})
+	return len(b) > 0 && err == nil
+}
+
+// IsUnmarkedLoss reports whether a segment is an accepted loss that ends transactions without having their markers.
+// Readers then apply State.AbortedBy themselves. Every loss that a release up to 0.6.0 has stored counts as one.
+func IsUnmarkedLoss(seg tiers.RemoteSegment, snapshot []byte) bool {
+	return seg.MaxTimestamp < 0 && seg.Size <= batch.HeaderSize*int64(max(1, len(seg.Epochs))) && len(snapshot) == 0
 }
 
 var errReplayed = errors.New("the replay has ended")
 
-// replay applies the batches of p's segment that precede next to the state at its base. A transaction whose marker was
-// lost or compacted away stays open, which hides records instead of exposing them.
-func (l Log) replay(ctx context.Context, p remoteindex.Piece, next local.Range) ([]byte, error) {
-	before, err := l.BeforeGap(ctx, local.Range{From: p.Segment.Base, To: next.To})
-	if err != nil {
-		return nil, err
+// replay applies the batches of p's segment below end. A transaction whose marker was compacted away stays open, which
+// hides records instead of exposing them.
+func (l Log) replay(
+	ctx context.Context, state *State, p remoteindex.Piece, end tiers.Offset, meta *remote.SegmentMeta,
+) error {
+	seg, next := p.Segment, p.Segment.Base
+	// Without a transaction index, accepting this loss aborts the transactions that may end in it.
+	lose := func(r local.Range, cause error) {
+		next = min(r.To, end)
+		if meta == nil {
+			state.Skip(next)
+		} else {
+			state.pass(next)
+		}
+		state.Partial, state.Damage = true, cmp.Or(state.Damage, cause)
 	}
-	producers, decoder := load(before), batch.NewDecoder(0)
-	err = scanner.Open(ctx, l.Bucket, p.Segment).Batches(func(b batch.Batch) error {
-		if b.BaseOffset >= next.From {
+	if meta != nil && IsUnmarkedLoss(meta.Segment, meta.Producers) {
+		state.Skip(end)
+		return nil
+	}
+	records, offsets := scanner.New(ctx, l.Bucket, seg, meta), local.Range{From: seg.Base, To: seg.End}
+	err := local.Salvage(records, seg.Size, offsets, func(h batch.Header, b []byte) error {
+		if h.BaseOffset >= end {
 			return errReplayed
 		}
-		_, err := producers.Replay(decoder, b.Header, b.Bytes, nil)
-		return err
+		next = h.Next()
+		return state.Add(h, b)
+	}, func(r local.Range) error {
+		if r.From >= end {
+			return errReplayed
+		}
+		lose(r, tiers.E(tiers.CorruptMessage, "read", remote.SegmentKey(seg), "offset %d is corrupt", r.From))
+		return nil
 	})
-	if err != nil && !errors.Is(err, errReplayed) {
-		return nil, err
+	switch {
+	case err == nil, errors.Is(err, errReplayed):
+	case !fault.InObject(err):
+		return err
+	case next < end:
+		lose(local.Range{From: next, To: end}, err)
 	}
 	// A recorded marker that the replay should have met is gone, and one after a discarded end is discarded too.
-	undecide(producers, func(o local.Outcome) bool { return o.Marker < next.From || p.End == next.From })
-	return producers.Snapshot(), nil
+	state.undecide(func(o local.Outcome) bool { return o.Marker < end || p.End == end && end < seg.End })
+	return nil
 }

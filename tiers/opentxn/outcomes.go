@@ -5,13 +5,11 @@ import (
 	"errors"
 	"math"
 	"slices"
-	"time"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/plan"
-	"github.com/strandline-io/strandline/tiers/remote"
 )
 
 // Named is what a segment names as aborted.
@@ -45,11 +43,11 @@ func (l Log) Aborts(ctx context.Context, n Named, end tiers.Offset) (out []local
 			marker = markerOf(producers, outcomes[i])
 		}
 		verdict := plan.JudgeMarker(marker, n.Segment, l.Truth, l.Find)
-		committed, err := l.commitsIn(ctx, t.ProducerID, local.Range{From: n.Served, To: verdict.OlderEnd})
+		overruled, err := l.isOverruled(ctx, t, n.Served, verdict)
 		switch {
 		case err != nil:
 			return nil, err
-		case committed:
+		case overruled:
 			continue
 		case n.Served < n.Segment.End:
 			t.Last, t.LastStable = n.Served-1, 0
@@ -65,75 +63,95 @@ func markerOf(p *local.Producers, o local.Outcome) plan.Marker {
 	return plan.Marker{Offset: o.Marker, Epoch: p.MarkerEpoch(o)}
 }
 
+// isOverruled reports whether an abort must be ignored because of the records from an offset on, which an election may
+// have restored. Unreadable ones are an error, because a repair may bring back a commit.
+func (l Log) isOverruled(
+	ctx context.Context, t local.AbortedTxn, from tiers.Offset, verdict plan.MarkerVerdict,
+) (bool, error) {
+	offsets := local.Range{From: from, To: verdict.OlderEnd}
+	if verdict.Discarded {
+		met, err := l.search(ctx, t.ProducerID, offsets, math.MaxInt64)
+		return met == metCommit, err
+	}
+	if offsets.To <= t.Last || l.Sealed && l.Truth.Lineage.EpochFor(t.Last) == l.Truth.Lineage.Last() {
+		return false, nil
+	}
+	// Its epoch is not recorded. The marker is nearly always in its place, which one read shows.
+	met, err := l.search(ctx, t.ProducerID, local.Range{From: t.Last, To: offsets.To}, t.Last)
+	if met == metCommit || met == metLater {
+		met, err = l.search(ctx, t.ProducerID, offsets, t.Last)
+	}
+	// Without it, either compaction has removed the whole transaction, or the log has another marker later.
+	return met == metCommit || met == metLater, err
+}
+
+// finding is what ends the search for a marker.
+type finding int
+
+const (
+	metNothing finding = iota
+	metAbort           // or an accepted loss, which counts as one
+	metCommit
+	metLater // a batch after the last offset
+)
+
 var errFound = errors.New("the search has ended")
 
-// commitsIn reports whether a producer's first marker among some offsets is a commit. It looks only as far as their
-// records are readable.
-func (l Log) commitsIn(ctx context.Context, producer int64, offsets local.Range) (commit bool, _ error) {
+// search looks among some offsets for a producer's first marker up to last.
+func (l Log) search(
+	ctx context.Context, producer int64, offsets local.Range, last tiers.Offset,
+) (met finding, _ error) {
 	if offsets.From >= offsets.To {
-		return false, nil
+		return metNothing, nil
 	}
 	err := l.Scan(ctx, offsets, func(b batch.Batch) error {
 		switch {
-		case b.Count == 0 && b.MaxTimestamp < 0: // an accepted loss
-			return errFound
+		case b.BaseOffset > last:
+			met = metLater
+		case b.IsGap():
+			met = metAbort
 		case !b.Control() || b.ProducerID != producer:
 			return nil
+		default:
+			commit, err := local.IsCommit(b.Bytes)
+			if err != nil {
+				return err
+			}
+			met = metAbort
+			if commit {
+				met = metCommit
+			}
 		}
-		return errors.Join(errFound, batch.NewDecoder(0).Records(b.Bytes, func(r batch.Record) bool {
-			commit = len(r.Key) == 4 && r.Key[3] == 1
-			return false
-		}))
+		return errFound
 	})
-	damaged := errors.Is(err, remote.ErrNotFound) || errors.Is(err, remote.ErrChecksum) ||
-		tiers.KindOf(err) == tiers.CorruptMessage
-	if damaged || errors.Is(err, errFound) {
-		return commit, nil
+	if errors.Is(err, errFound) {
+		return met, nil
 	}
-	return false, err
+	return metNothing, err
 }
 
 // Recorded returns the producer snapshot of seg without the outcomes whose markers are discarded.
 func (l Log) Recorded(seg tiers.RemoteSegment, snapshot []byte) []byte {
-	return l.recorded(seg, snapshot, math.MaxInt64)
-}
-
-// recorded is Recorded for the transactions whose markers may lie below limit. It keeps a commit that was discarded
-// only from there on, since the marker that has replaced it is no earlier.
-func (l Log) recorded(seg tiers.RemoteSegment, snapshot []byte, limit tiers.Offset) []byte {
-	producers := load(snapshot)
-	changed := undecide(producers, func(o local.Outcome) bool {
-		verdict := plan.JudgeMarker(markerOf(producers, o), seg, l.Truth, l.Find)
-		if o.Commit {
-			return verdict.Discarded && verdict.From < limit && !verdict.Repeated
-		}
-		return verdict.Discarded && !l.isGivenUp(verdict.From)
-	})
-	if !changed {
+	state := l.judged(seg, snapshot)
+	if len(state.Undecided()) == 0 {
 		return snapshot
 	}
-	return producers.Snapshot()
+	return state.Snapshot()
 }
 
-// isGivenUp reports whether an offset is in a segment without records, such as an accepted loss. Releases up to 0.6.0
-// wrote no marker there for an abort that a snapshot records, so only the snapshot hides those records.
-func (l Log) isGivenUp(o tiers.Offset) bool {
-	p, ok := l.Find(o)
-	return ok && p.Segment.MaxTimestamp < 0
-}
-
-// load returns the state in a snapshot, or an empty one if that is corrupt.
-func load(snapshot []byte) *local.Producers {
-	p, err := local.LoadProducers("", snapshot, time.Time{})
-	if err != nil {
-		return load(nil)
-	}
-	return p
-}
-
-// undecide removes the selected outcomes, and reports whether there were any.
-func undecide(p *local.Producers, selected func(local.Outcome) bool) bool {
-	outcomes := slices.DeleteFunc(p.Outcomes(), func(o local.Outcome) bool { return !selected(o) })
-	p.Undecide(outcomes)
-	return len(outcomes) > 0
+// judged returns the state in the producer snapshot of seg.
+func (l Log) judged(seg tiers.RemoteSegment, snapshot []byte) *State {
+	state := &State{Producers: load(snapshot), openUntil: map[transaction]tiers.Offset{}}
+	state.undecide(func(o local.Outcome) bool {
+		verdict := plan.JudgeMarker(markerOf(state.Producers, o), seg, l.Truth, l.Find)
+		if !verdict.Discarded || o.Commit && verdict.Repeated {
+			return false
+		}
+		if o.Commit {
+			p, _ := state.State(o.ProducerID)
+			state.openUntil[transaction{p.ID, p.OpenFrom}] = verdict.From
+		}
+		return true
+	})
+	return state
 }

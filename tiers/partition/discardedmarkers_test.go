@@ -3,12 +3,16 @@ package partition
 // Markers that the bucket has, or has recorded, and that a later leader's log lacks (R26).
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/strandline-io/strandline/seal"
+	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/fsys/mem"
 	"github.com/strandline-io/strandline/tiers/local"
 )
 
@@ -133,5 +137,32 @@ func TestCompactionKeepsTheTransactionAfterADiscardedAbort(t *testing.T) {
 		if !slices.ContainsFunc(r.records(), func(rec batch.Record) bool { return rec.Offset == 4 }) {
 			r.t.Error("the committed record at offset 4 is gone")
 		}
+	})
+}
+
+// The new leader of a sealed log lacks one offset, which may have had the marker of either transaction.
+func TestLossAfterTheDiskAbortsMoreTransactionsThanItHasOffsets(t *testing.T) {
+	withSealRig(t, func(r *sealRig) {
+		first, second := Transaction{ProducerID: 8, Serial: 1}, Transaction{ProducerID: 9, Serial: 1}
+		r.lead(0, nodeA, nodeB)
+		r.must(r.a.together(batchCall(first, 0, "committed"), batchCall(second, 0, "aborted")))
+		r.sync(nodeB)
+		r.lead(1, nodeA)
+		r.must(r.a.together(markerCall(second, false)))
+		r.a.roll()
+		r.must(r.a.together(markerCall(first, true)))
+		r.switchTo(seal.Phase2)
+		maps.DeleteFunc(r.first.rows.byID, func(_ tiers.SegmentID, s tiers.RemoteSegment) bool { return s.Base < 3 })
+		r.appoint(r.epoch+1, nodeB)
+		r.b.w.tweak = func(d *Deps) { d.AcceptLoss = true }
+		r.crash(nodeB, (*mem.FS).KillCopy)
+		time.Sleep(time.Minute) // the WAL publishes its entries
+		r.b.step(func(*state) {})
+		for _, end := range []tiers.Offset{2, 3} { // as for a fetch, and for compaction
+			got, err := r.b.reader.Aborted(r.t.Context(), r.b.latest(), 0, end)
+			r.must(err)
+			r.equal(got, "[{8 0 1 0} {9 1 1 0}]")
+		}
+		r.equal(r.b.View().LastStable, r.b.View().LogEnd)
 	})
 }

@@ -172,9 +172,9 @@ func (s *state) completeObjects(o opening, row tiers.RemoteSegment) (_ tiers.Rem
 		return row, others.err
 	}
 	log := remoteindex.Truth{Lineage: seg.Lineage, Start: s.id.LogStart, Bound: row.End}
-	producers, err := s.producersBefore(o, log, row.Base, noLimit)
+	producers, err := s.producersBefore(o, log, row.Base)
 	if err == nil {
-		o.outside(func() { err = seg.Describe(o.ctx, bucket, producers) })
+		o.outside(func() { err = seg.Describe(o.ctx, bucket, producers.Producers) })
 	}
 	return seg.Row, err
 }

@@ -134,7 +134,7 @@ func (s *state) uploadSalvage(o opening, records []byte) error {
 	if err != nil {
 		return err
 	}
-	producers, err := s.producersBefore(o, s.authority().Whole(), first.BaseOffset, noLimit)
+	producers, err := s.producersBefore(o, s.authority().Whole(), first.BaseOffset)
 	if err != nil {
 		return err
 	}
@@ -154,15 +154,12 @@ func (s *state) uploadSalvage(o opening, records []byte) error {
 	return s.uploadWhileOpening(o, s.authority().Lineage, like, f)
 }
 
-// producersBefore returns the producer state after the log's remote records below from, or an empty one. Its
-// undecided transactions may end in [from, to).
-func (s *state) producersBefore(o opening, log remoteindex.Truth, from, to tiers.Offset) (*local.Producers, error) {
-	var err error
-	var snapshot []byte
+// producersBefore returns the producer state after the log's remote records below an offset, or an empty one.
+func (s *state) producersBefore(o opening, log remoteindex.Truth, at tiers.Offset) (state *opentxn.State, err error) {
 	stored := opentxn.Cached(o.deps.Cache, s.index(), log)
-	o.outside(func() { snapshot, err = stored.BeforeGap(o.ctx, local.Range{From: from, To: to}) })
+	o.outside(func() { state, err = stored.ProducersAt(o.ctx, at) })
 	if err != nil {
 		return nil, tiers.E(fault.ReadKind(err), "open", s.place, "cannot determine the open transactions: %w", err)
 	}
-	return local.LoadProducers(s.place, snapshot, s.now())
+	return state, nil
 }

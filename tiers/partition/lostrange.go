@@ -7,7 +7,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 
+	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/internal/repair"
@@ -15,6 +17,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/internal/upload"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/opentxn"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -81,14 +84,18 @@ func (s *state) fillAcceptedLoss(o opening, keep bool) error {
 		if s.wal.lineage.EpochFor(r.From) == tiers.NoEpoch {
 			return tiers.E(tiers.StorageFailed, "", "", "cannot skip lost offset %d because no leader epoch is recorded for it", r.From)
 		}
-		var err error
 		// A range that follows the local records extends the local log, which keeps those records.
 		if disk := s.onDisk(); keep && disk.From < disk.End && r.From == disk.End {
-			err = s.extendOverLoss(o, s.wal.lineage, r.End, s.appendGapWithMarkers)
-		} else {
-			err = s.uploadLoss(o, local.Range{From: r.From, To: r.End})
+			err := s.extendOverLoss(o, s.wal.lineage, r.End, s.appendGapWithMarkers)
+			if err == nil {
+				continue
+			}
+			if !errors.Is(err, errTooFewOffsets) { // only a gap in the bucket can do without markers
+				return err
+			}
+			r.From = s.local.LogEnd()
 		}
-		if err != nil {
+		if err := s.uploadLoss(o, local.Range{From: r.From, To: r.End}); err != nil {
 			return err
 		}
 	}
@@ -165,9 +172,15 @@ func (s *state) copyFromReplicas(o opening, lineage tiers.Lineage, end tiers.Off
 	return nil
 }
 
+var errTooFewOffsets = errors.New("are lost, and are too few for the markers of the transactions that may have " +
+	"ended there: stop the other replicas and repeat this command, which gives up their later records too")
+
 // appendGapWithMarkers begins a gap with the markers that may have been in it. A producer's next marker would
 // otherwise decide about its earlier transaction too.
 func (s *state) appendGapWithMarkers(gap upload.Gap) error {
+	if len(s.local.Producers().Open()) > int(gap.End-gap.From) {
+		return fmt.Errorf("offsets [%d,%d) %w", gap.From, gap.End, errTooFewOffsets)
+	}
 	if err := s.endLostTransactions(gap.End, gap.Epoch); err != nil {
 		return err
 	}
@@ -197,7 +210,7 @@ func (s *state) uploadLoss(o opening, r local.Range) error {
 
 // uploadGap stores the empty batch of a gap, after the abort markers of the transactions that are open before it.
 func (s *state) uploadGap(o opening, gap upload.Gap) error {
-	before, err := s.producersBefore(o, s.authority().Whole(), gap.From, gap.End)
+	before, err := s.producersBefore(o, s.authority().Whole(), gap.From)
 	if err != nil {
 		return err
 	}
@@ -253,8 +266,23 @@ func (s *state) uploadWhileOpening(
 }
 
 // StoreLostRange records in the bucket that the offsets of m.Segment are given up, for a partition
-// that has no owner. m provides the identity and the lineage, and may have the producer snapshot before the
-// offsets, whose undecided transactions are aborted. It returns the rows to register.
+// that has no owner. m provides the identity and the lineage. It returns the rows to register.
+//
+// Deprecated: Use StoreLoss, which also ends the transactions that are open before the offsets.
 func StoreLostRange(ctx context.Context, b remote.Bucket, m remote.SegmentMeta, newID func() tiers.SegmentID) (rows []tiers.RemoteSegment, err error) {
-	return upload.StoreGap(ctx, b, m, newID)
+	log := opentxn.Cached(nil, nil, remoteindex.Truth{})
+	log.Bucket = b
+	return StoreLoss(ctx, log, m, newID)
+}
+
+// StoreLoss records in the bucket of a log that the offsets of m.Segment are given up, for a partition that has no
+// owner. m provides the identity and the lineage. It returns the rows to register.
+func StoreLoss(
+	ctx context.Context, log opentxn.Log, m remote.SegmentMeta, newID func() tiers.SegmentID,
+) ([]tiers.RemoteSegment, error) {
+	before, err := log.ProducersAt(ctx, m.Segment.Base)
+	if err != nil {
+		return nil, err
+	}
+	return upload.StoreGap(ctx, log.Bucket, m, before, newID)
 }

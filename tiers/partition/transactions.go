@@ -240,7 +240,7 @@ func (s *state) adoptOutcomes(o opening) error {
 	if last, _ := s.index().Find(end-1, log); last.Segment.End != end {
 		return nil
 	}
-	uploaded, err := s.producersBefore(o, log, end, noLimit)
+	uploaded, err := s.producersBefore(o, log, end)
 	if err == nil {
 		s.local.Producers().Decide(uploaded.Outcomes())
 	}

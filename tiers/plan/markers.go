@@ -13,7 +13,7 @@ type Marker struct {
 	Epoch  tiers.LeaderEpoch // NoEpoch if the segment does not record it
 }
 
-// MarkerVerdict says what has become of a Marker (R26). It is zero unless the marker is discarded.
+// MarkerVerdict says what has become of a Marker (R26). It is zero if the marker is known to stand.
 type MarkerVerdict struct {
 	Discarded bool
 	// From is the first offset after the segment at which the log may have another marker in its place.
@@ -21,7 +21,7 @@ type MarkerVerdict struct {
 	// Repeated means that the next leader began at the end of an upload, and so wrote the markers that it records.
 	Repeated bool
 	// OlderEnd is where the log's epochs before the marker's end, if no record of that epoch survives. An election may
-	// have restored those records, with another marker.
+	// have restored those records, with another marker. If the epoch is not recorded, only they can show that.
 	OlderEnd tiers.Offset
 }
 
@@ -38,7 +38,7 @@ func JudgeMarker(
 		next, i = log.Lineage[j], j
 	}
 	var v MarkerVerdict
-	if m.Epoch != tiers.NoEpoch && i > 0 && log.Lineage[i-1].Epoch != m.Epoch {
+	if i > 0 && log.Lineage[i-1].Epoch != epoch {
 		v.OlderEnd = next.Start
 	}
 	switch {
@@ -46,6 +46,7 @@ func JudgeMarker(
 		before, found := find(next.Start - 1)
 		followsUpload := found && before.Segment.End == next.Start && before.Segment.CopierEpoch < next.Epoch
 		v.Discarded, v.From, v.Repeated = true, max(next.Start, seg.End), next.Start <= seg.End || followsUpload
+	case m.Epoch == tiers.NoEpoch: // the uploader may have written nothing in its own epoch
 	case m.Offset < v.OlderEnd:
 		v.Discarded, v.From = true, seg.End
 	default:

@@ -29,8 +29,8 @@ func TestJudgeMarker(t *testing.T) {
 		"a longer older log":     {2, 1, 15, 20, none, MarkerVerdict{true, 10, false, 15}},
 		"a shorter older log":    {2, 1, 12, 20, none, MarkerVerdict{true, 12, false, 12}},
 		"only an older log":      {2, 1, 0, 20, none, MarkerVerdict{true, 10, false, 20}},
-		"unknown, and followed":  {unknown, 1, 15, 20, none, MarkerVerdict{}},
-		"unknown, and overtaken": {unknown, 1, 14, 20, none, MarkerVerdict{true, 14, false, 0}},
+		"unknown, and followed":  {unknown, 1, 15, 20, none, MarkerVerdict{OlderEnd: 15}},
+		"unknown, and overtaken": {unknown, 1, 14, 20, none, MarkerVerdict{true, 14, false, 14}},
 	} {
 		find := func(tiers.Offset) (remoteindex.Piece, bool) {
 			return remoteindex.Piece{Segment: test.before}, test.before.End > 0

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -97,6 +98,10 @@ type Manifest struct {
 	Commits []Commit `json:"commits,omitempty"` // of the groups whose position the removal has affected
 	// Leaderless means that the partition was offline or had lost its files, and may have had records from To on.
 	Leaderless bool `json:"leaderless,omitempty"`
+	// Epochs is the partition's lineage, which shows the transaction markers that an election has discarded. It is
+	// complete unless EpochsEnd is set. Releases up to 0.6.0 store neither.
+	Epochs    tiers.Lineage `json:"epochs,omitempty"`
+	EpochsEnd tiers.Offset  `json:"epochs_end,omitempty"`
 }
 
 // Piece is the part of a segment that served the offsets from From to End.
@@ -121,7 +126,7 @@ type Commit struct {
 
 // ManifestOf returns the manifest of a span, without a cause.
 func ManifestOf(s partition.Span) Manifest {
-	m := Manifest{Partition: s.ID, Gen: s.Gen, From: s.Truth.Start, To: s.Truth.Bound}
+	m := Manifest{Partition: s.ID, Gen: s.Gen, From: s.Truth.Start, To: s.Truth.Bound, Epochs: s.Truth.Lineage}
 	for p := range (&storedlog.Log{Index: s.Index, Truth: s.Truth}).Pieces(m.From, m.To) {
 		m.Pieces = append(m.Pieces, pieceOf(p.Segment, p.From, p.End))
 	}
@@ -143,6 +148,7 @@ func (r Range) Segment(p Piece) tiers.RemoteSegment {
 // Log returns a reader of the records.
 func (m *Manifest) Log(b remote.Bucket) *storedlog.Log {
 	l := &storedlog.Log{Bucket: b, ID: m.Partition, Gen: m.Gen, Truth: remoteindex.Truth{Start: m.From, Bound: m.To}}
+	l.History = remoteindex.Truth{Lineage: m.Epochs, Start: m.From, Bound: cmp.Or(m.EpochsEnd, math.MaxInt64)}
 	for _, p := range m.Pieces {
 		l.Chosen = append(l.Chosen, remoteindex.Piece{Segment: m.Segment(p), From: p.From, End: p.End})
 	}
@@ -193,7 +199,7 @@ func (m *Manifest) Size() (bytes int64) {
 func (m *Manifest) split() (parts []Manifest) {
 	rest := *m
 	for len(rest.Pieces) > maxPieces {
-		part := Manifest{Range: rest.Range, Pieces: rest.Pieces[:maxPieces]}
+		part := Manifest{Range: rest.Range, Pieces: rest.Pieces[:maxPieces], Epochs: m.Epochs, EpochsEnd: m.EpochsEnd}
 		part.To = part.Pieces[maxPieces-1].End
 		parts, rest.From, rest.Pieces = append(parts, part), part.To, rest.Pieces[maxPieces:]
 	}

@@ -34,10 +34,11 @@ type captureCall struct {
 type captured struct {
 	Range     trash.Range
 	Pieces    []trash.Piece
-	HeldFrom  tiers.Offset // see trash.HeldFrom; not from releases up to 0.6.0
-	Obstacle  string       // as in uploaded
-	Unstable  bool         // as in uploaded; not from release 0.5.0
-	Abandoned bool         // the last replica has removed its files
+	Epochs    tiers.Lineage // not from releases up to 0.6.0
+	HeldFrom  tiers.Offset  // see trash.HeldFrom; not from releases up to 0.6.0
+	Obstacle  string        // as in uploaded
+	Unstable  bool          // as in uploaded; not from release 0.5.0
+	Abandoned bool          // the last replica has removed its files
 }
 
 func (s *Service) capture(ctx context.Context, t control.Topic, c captureCall) (uploaded, error) {
@@ -56,7 +57,7 @@ func (s *Service) capture(ctx context.Context, t control.Topic, c captureCall) (
 		patience = 0
 	}
 	err := s.o.Broker.FollowLeaders(ctx, patience, []tiers.TopicPartition{tp}, attempt)[0]
-	m := trash.Manifest{Range: out.Range, Pieces: out.Pieces, Leaderless: out.Abandoned}
+	m := trash.Manifest{Range: out.Range, Pieces: out.Pieces, Epochs: out.Epochs, Leaderless: out.Abandoned}
 	return uploaded{m, out.HeldFrom, out.Obstacle, out.Unstable}, err
 }
 
@@ -118,7 +119,7 @@ func (s *Service) captureLocal(ctx context.Context, c captureCall) (out captured
 		held := trash.HeldFrom(o)
 		span := o.SpanBelow(end)
 		m := trash.ManifestOf(span)
-		out = captured{Range: m.Range, Pieces: m.Pieces, HeldFrom: held}
+		out = captured{Range: m.Range, Pieces: m.Pieces, Epochs: m.Epochs, HeldFrom: held}
 		if span.Uploading && m.From < m.To {
 			out.Obstacle, out.Unstable = cmp.Or(unstable, obstacleOf(err)), unstable != ""
 		}
@@ -158,7 +159,7 @@ func (r *removal) captureRows(ctx context.Context, id tiers.PartitionID) (trash.
 		return trash.Manifest{}, errNoLineage(id, err)
 	}
 	m := trash.ManifestOf(span)
-	m.Leaderless = true
+	m.Leaderless, m.EpochsEnd = true, m.To
 	return m, nil
 }
 

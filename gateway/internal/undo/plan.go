@@ -135,6 +135,9 @@ func join(parts []trash.Manifest) (out trash.Manifest) {
 			out.From = m.From
 		}
 		out.To, out.Leaderless, out.Cause = m.To, m.Leaderless, m.Cause
+		if len(m.Pieces) > 0 || len(m.Epochs) > 0 {
+			out.Epochs, out.EpochsEnd = joinEpochs(out.Epochs, m), m.EpochsEnd
+		}
 		for n := len(out.Pieces) - 1; n >= 0 && out.Pieces[n].End > m.From; n-- {
 			out.Pieces[n].End = m.From
 			if out.Pieces[n].From >= m.From {
@@ -150,6 +153,19 @@ func join(parts []trash.Manifest) (out trash.Manifest) {
 		}
 	}
 	return out
+}
+
+// joinEpochs continues a lineage with that of a later manifest. It is empty if that has none.
+func joinEpochs(earlier tiers.Lineage, m trash.Manifest) tiers.Lineage {
+	if len(m.Epochs) == 0 {
+		return nil
+	}
+	later := m.Epochs.TruncateStart(m.From)
+	joined := earlier.TruncateEnd(later[0].Start)
+	for _, e := range later {
+		joined = joined.Assign(e.Epoch, e.Start)
+	}
+	return joined
 }
 
 // dropMissing turns the pieces whose objects are gone into gaps.

@@ -190,7 +190,7 @@ func (p *Pass) copySource(ctx context.Context, s *mergeSource, write func([]byte
 		switch {
 		case b.Next() <= s.From || b.BaseOffset >= s.End:
 			return nil
-		case b.Count == 0 && b.MaxTimestamp < 0:
+		case b.IsGap():
 			return errAcceptedLoss
 		}
 		return write(b.Bytes)

@@ -26,6 +26,9 @@ import (
 func (rd *Reader) Aborted(ctx context.Context, v *view.View, from, end tiers.Offset) ([]local.AbortedTxn, error) {
 	l := lookup{Reader: rd, v: v, from: from, end: end}
 	for p := range v.Index.Pieces(from, v.LocalReadStart(), v.Readable()) {
+		if err := l.addUnmarked(ctx, p); err != nil {
+			return nil, err
+		}
 		served := servedEnd(v, p)
 		if !p.Segment.HasAborted && p.From >= end {
 			l.pass(p, served)

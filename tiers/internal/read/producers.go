@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/strandline-io/strandline/remoteindex"
+	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
@@ -21,7 +22,7 @@ func (rd *Reader) ProducersAfter(ctx context.Context, p remoteindex.Piece) ([]by
 		return nil, v.Err
 	}
 	if p.End < p.Segment.End {
-		return rd.openTxns(v).ProducersAt(ctx, p.End)
+		return rd.openTxns(v).SnapshotAt(ctx, p.End)
 	}
 	return rd.openTxns(v).Recorded(p.Segment, s.meta.Producers), nil
 }
@@ -29,18 +30,20 @@ func (rd *Reader) ProducersAfter(ctx context.Context, p remoteindex.Piece) ([]by
 // openTxns returns the Log of v, whose Scan needs v to be pinned.
 func (rd *Reader) openTxns(v *view.View) opentxn.Log {
 	log := opentxn.Cached(rd.Cache, v.Index, v.Whole())
+	log.Sealed = v.Sealed
 	log.Scan = func(ctx context.Context, offsets local.Range, visit func(batch.Batch) error) error {
 		return rd.scan(ctx, v, offsets, visit)
 	}
 	return log
 }
 
-// scan visits the committed batches that overlap some offsets, up to the first hole.
+// scan visits the committed batches that overlap some offsets. It fails at a hole.
 func (rd *Reader) scan(ctx context.Context, v *view.View, offsets local.Range, visit func(batch.Batch) error) error {
 	const pageBytes = 64 << 10
 	for offsets.From < min(offsets.To, v.HighWatermark) {
 		if offsets.From < v.LocalReadStart() && !v.Uploaded(offsets.From, offsets.From+1) {
-			return nil
+			return tiers.E(tiers.StorageFailed, "read", rd.Place, "the outcome of a transaction is unknown, because the "+
+				"records from offset %d on are missing: see `strandline status`", offsets.From)
 		}
 		res, err := rd.readTiers(ctx, v, Request{From: offsets.From, MaxBytes: pageBytes, MinOne: true}, v.HighWatermark)
 		if err != nil || len(res.Records) == 0 {

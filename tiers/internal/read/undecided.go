@@ -34,6 +34,7 @@ type lookup struct {
 	holders  []Segment         // the segments that hold the range
 	last     remoteindex.Piece // the last piece that the search has passed
 	diverged bool              // it has passed a segment whose snapshot includes discarded records
+	decided  bool              // every transaction of the range is known to have a marker or an outcome
 }
 
 func (l *lookup) pass(p remoteindex.Piece, served tiers.Offset) {
@@ -44,23 +45,56 @@ func (l *lookup) pass(p remoteindex.Piece, served tiers.Offset) {
 func (l *lookup) add(ctx context.Context, p remoteindex.Piece, index []local.AbortedTxn, snapshot []byte) error {
 	named := opentxn.Named{Segment: p.Segment, Served: servedEnd(l.v, p), Index: index, Snapshot: snapshot}
 	aborts, err := l.openTxns(l.v).Aborts(ctx, named, l.end)
-	l.found = append(l.found, aborts...)
-	return err
+	if err == nil {
+		l.found = append(l.found, aborts...)
+		return nil
+	}
+	first := l.end
+	for _, t := range slices.Concat(index, local.AbortedLater(snapshot)) {
+		if t.Last >= named.Served { // its marker is not among the served records
+			first = min(first, t.First)
+		}
+	}
+	return undecidedError{err, first}
+}
+
+// addUnmarked adds the transactions that an accepted loss aborts without markers, if p is one.
+func (l *lookup) addUnmarked(ctx context.Context, p remoteindex.Piece) error {
+	if l.decided || len(l.holders) == 0 || !opentxn.IsUnmarkedLoss(p.Segment, nil) {
+		return nil
+	}
+	first, err := l.firstUnknown(ctx)
+	if err != nil || first >= l.end {
+		l.decided = p.From >= l.end
+		return err
+	}
+	s, err := l.OpenSegment(ctx, p.Segment)
+	if err != nil {
+		l.Damage.NoteRemoteRead(l.Latest, p, err)
+		return undecidedError{err, first}
+	}
+	if !opentxn.IsUnmarkedLoss(p.Segment, s.meta.Producers) {
+		return nil
+	}
+	state, err := l.openTxns(l.v).ProducersAt(ctx, p.From)
+	if err == nil {
+		err = state.Damage
+	}
+	if err != nil {
+		return undecidedError{err, first}
+	}
+	for _, open := range state.AbortedBy(p.End) {
+		if open.OpenFrom < l.end {
+			l.found = append(l.found, local.AbortedTxn{ProducerID: open.ID, First: open.OpenFrom, Last: p.From - 1})
+		}
+	}
+	return nil
 }
 
 // checkOutcomes returns nil if the outcome of every transaction in the range is known, so that the index of the next
 // segment is not needed. Otherwise it returns cause, which is an undecidedError if earlier records can be read.
 func (l *lookup) checkOutcomes(ctx context.Context, cause error) error {
-	var first tiers.Offset
-	var err error
-	switch {
-	case l.diverged:
-		first, err = l.firstWithoutMarker(ctx)
-	case slices.ContainsFunc(l.holders, func(s Segment) bool { return len(s.meta.Producers) == 0 }):
-		return cause
-	default:
-		first, err = l.firstUndecided(l.holders...)
-	}
+	first, err := l.firstUnknown(ctx)
 	switch {
 	case err != nil:
 		return cause
@@ -68,6 +102,15 @@ func (l *lookup) checkOutcomes(ctx context.Context, cause error) error {
 		return undecidedError{cause, first}
 	}
 	return nil
+}
+
+// firstUnknown returns where the first transaction of the range begins whose outcome the passed segments do not show,
+// or the end of the range.
+func (l *lookup) firstUnknown(ctx context.Context) (tiers.Offset, error) {
+	if l.diverged || slices.ContainsFunc(l.holders, func(s Segment) bool { return len(s.meta.Producers) == 0 }) {
+		return l.firstWithoutMarker(ctx)
+	}
+	return l.firstUndecided(l.holders...)
 }
 
 // checkDecided fails if a hole follows the last piece, and may have the marker of a transaction in the range. Only a
@@ -86,7 +129,7 @@ func (l *lookup) checkDecided(ctx context.Context) error {
 		return err
 	}
 	var first tiers.Offset
-	if l.last.End < seg.End {
+	if l.last.End < seg.End || len(s.meta.Producers) == 0 {
 		first, err = l.firstWithoutMarker(ctx)
 	} else {
 		first, err = l.firstUndecided(s)

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/local"
 )
 
@@ -19,8 +20,47 @@ func TestAcceptedLossAbortsAnOpenTransactionWithoutASnapshot(t *testing.T) {
 	}
 	p, v := &Pass{Replicas: []Source{replica}}, newHost(t, 5).view()
 	r := absent(v, local.Range{To: 5}, replica)
-	must(p.restoreAborts(t.Context(), v, tiers.RemoteSegment{End: 5}, &r, checked(r.salvage(t.Context(), nil))))
+	checked(p.restoreAborts(t.Context(), v, tiers.RemoteSegment{End: 5}, &r, checked(r.salvage(t.Context(), nil))))
 	if want := []local.AbortedTxn{{ProducerID: 7, First: 2, Last: 3}}; !slices.Equal(r.aborted, want) {
 		t.Errorf("the aborted transactions are %v, want %v", r.aborted, want)
+	}
+}
+
+// lossBesideOpenTransactions returns the records of a lost segment [from,5). The replica lacks its last offset, before
+// which three transactions are open.
+func lossBesideOpenTransactions(t *testing.T, from tiers.Offset) (segmentRecords, salvaged, error) {
+	t.Helper()
+	replica := newHost(t, 0, data(0, 7, "a"), data(1, 8, "b"), data(2, noProducer, "c"), data(3, 9, "d")).disk()
+	p, v := &Pass{Replicas: []Source{replica}}, newHost(t, 5).view()
+	r := absent(v, local.Range{From: from, To: 5}, replica)
+	row := tiers.RemoteSegment{Base: from, End: 5}
+	found, err := p.restoreAborts(t.Context(), v, row, &r, checked(r.salvage(t.Context(), nil)))
+	return r, found, err
+}
+
+func TestAcceptedLossGivesUpTheTransactionsThatGetNoMarker(t *testing.T) {
+	r, found, err := lossBesideOpenTransactions(t, 0)
+	if want := []local.AbortedTxn{{ProducerID: 7, First: 0, Last: 4}}; err != nil || !slices.Equal(r.aborted, want) {
+		t.Errorf("the aborted transactions are %v (%v), want %v", r.aborted, err, want)
+	}
+	want := []local.Range{{From: 1, To: 2}, {From: 3, To: 4}, {From: 4, To: 5}}
+	if !slices.Equal(found.lost, want) {
+		t.Errorf("the lost offsets are %v, want %v", found.lost, want)
+	}
+	var kept []tiers.Offset
+	checked(r.salvage(t.Context(), func(b []byte) error {
+		if h := checked(batch.Parse(b)); !h.IsGap() {
+			kept = append(kept, h.BaseOffset)
+		}
+		return nil
+	}))
+	if want := []tiers.Offset{0, 2, 4}; !slices.Equal(kept, want) {
+		t.Errorf("the segment keeps the offsets %v, want %v", kept, want)
+	}
+}
+
+func TestAcceptedLossLeavesNoEarlierTransactionWithoutAMarker(t *testing.T) {
+	if _, _, err := lossBesideOpenTransactions(t, 2); tiers.KindOf(err) != tiers.Conflict {
+		t.Errorf("the error is %v, want a refusal", err)
 	}
 }

@@ -4,7 +4,6 @@ package repair
 
 import (
 	"context"
-	"time"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
@@ -15,23 +14,14 @@ import (
 
 func (p *Pass) openTxns(v *view.View) opentxn.Log { return opentxn.Cached(p.Cache, v.Index, v.Whole()) }
 
-// producersBefore returns the producer state after the remote records that precede a gap. It is empty without any.
-func (p *Pass) producersBefore(ctx context.Context, v *view.View, gap local.Range) (*local.Producers, error) {
-	snapshot, err := p.openTxns(v).BeforeGap(ctx, gap)
-	if err != nil {
-		return nil, err
-	}
-	return local.LoadProducers(v.Place, snapshot, time.Time{})
-}
-
-// onward is the gap for a caller that does not know where the next markers are.
-func onward(from tiers.Offset) local.Range { return local.Range{From: from, To: view.NoLimit} }
-
 // producersAfter returns the producer snapshot for r, which replaces row. If no tier has it, r is replayed, because
 // only a snapshot shows that a transaction is still open there.
 func (p *Pass) producersAfter(
 	ctx context.Context, v *view.View, row tiers.RemoteSegment, r segmentRecords,
 ) ([]byte, error) {
+	if r.unmarked {
+		return nil, nil
+	}
 	if r.replayed && row.End < v.Files.Start() { // only an unconfirmed log may have another
 		return r.producers, nil
 	}
@@ -39,7 +29,7 @@ func (p *Pass) producersAfter(
 	if snapshot != nil || r.sparse || v.Compacted { // a replay of a compacted log would miss open transactions
 		return snapshot, nil
 	}
-	producers, err := p.producersIn(ctx, v.Without(row.ID), r, onward(row.End))
+	producers, err := p.producersIn(ctx, v.Without(row.ID), r, row.End)
 	if err != nil {
 		return nil, err
 	}

@@ -45,7 +45,7 @@ func TestReplayInsideASegmentKeepsATransactionAcrossAnEmptyBatch(t *testing.T) {
 	leader.put(t.Context(), tiers.RemoteSegment{End: 5},
 		data(0, 7, "first"), batch.Gap(1, 3, 1), data(3, 8, "other"), marker(4, false))
 	p := &Pass{Cache: remote.NewCache(leader.bucket, remote.CacheOptions{})}
-	open := checked(p.producersBefore(t.Context(), leader.view(), onward(4))).Undecided()
+	open := checked(p.openTxns(leader.view()).ProducersAt(t.Context(), 4)).Undecided()
 	if len(open) != 2 || open[0].OpenFrom != 0 || open[1].OpenFrom != 3 {
 		t.Errorf("the open transactions are %+v, want those from offsets 0 and 3", open)
 	}

@@ -33,6 +33,10 @@ type segmentRecords struct {
 	replayed  bool
 	producers []byte // the snapshot at the end, as far as indexRun knows it
 
+	unmarked bool // all of it is lost, and readers derive what that aborts; see opentxn.IsUnmarkedLoss
+	// withdrawn has the transactions for whose abort markers a loss has no offset. Their records are given up too.
+	withdrawn []local.AbortedTxn
+
 	others []Source     // copies that may have the lost batches
 	start  tiers.Offset // the log start; offsets below it are no loss
 	sparse bool         // offsets between the batches of another copy were compacted away
@@ -89,6 +93,10 @@ func (r segmentRecords) salvage(ctx context.Context, write func([]byte) error) (
 	}
 	next, writers := r.offsets.From, map[int64]batch.Header{}
 	keep := func(h batch.Header, b []byte) error {
+		if r.withdraws(h) {
+			out.lost, out.changed, next = append(out.lost, local.Range{From: h.BaseOffset, To: h.Next()}), true, h.Next()
+			return emit(batch.Gap(h.BaseOffset, h.Next(), r.lineage.EpochFor(h.BaseOffset)))
+		}
 		if e := r.lineage.EpochFor(h.BaseOffset); e != tiers.NoEpoch && e != h.LeaderEpoch { // the CRC does not cover it
 			batch.Stamp(b, h.BaseOffset, e)
 			out.changed = true

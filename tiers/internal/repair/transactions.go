@@ -48,13 +48,13 @@ func (t *replay) add(b []byte) error {
 // indexRun completes the transaction index of a run that is about to fill a hole, and that of the later segments with
 // its markers. After it has changed one of those, v is outdated and the caller must begin again.
 func (p *Pass) indexRun(ctx context.Context, v *view.View, r *segmentRecords, found salvaged) (changed bool, _ error) {
-	before, err := p.producersBefore(ctx, v, onward(r.offsets.From))
+	before, err := p.openTxns(v).ProducersAt(ctx, r.offsets.From)
 	if err != nil || !found.transactional && len(before.Open()) == 0 {
 		return false, err
 	}
 	_, where := v.Index.Find(r.offsets.From-1, v.Whole())
-	knowsEarlier := where != remoteindex.Covered || before.Len() > 0
-	t := &replay{Producers: before, decoder: batch.NewDecoder(0), next: r.offsets.From}
+	knowsEarlier := where != remoteindex.Covered || before.Len() > 0 && before.Damage == nil
+	t := &replay{Producers: before.Producers, decoder: batch.NewDecoder(0), next: r.offsets.From}
 	r.replayed = true
 	confirmed, err := r.salvage(ctx, t.add)
 	if err != nil {

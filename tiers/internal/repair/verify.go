@@ -41,7 +41,7 @@ func (p *Pass) fillHole(ctx context.Context, v *view.View, h local.Range) error 
 	if p.Cache == nil {
 		return tiers.E(tiers.RemoteUnavailable, "accept loss", p.Latest().Place, "this node was started without its bucket: configure the bucket setting and restart it")
 	}
-	before, err := p.producersBefore(ctx, v, h)
+	before, err := p.openTxns(v).ProducersAt(ctx, h.From)
 	if err != nil {
 		return err
 	}
@@ -449,7 +449,7 @@ func (p *Pass) repairRemote(ctx context.Context, v *view.View, row tiers.RemoteS
 		return nil
 	}
 	if lostIndex && len(found.lost) > 0 && (r.indexed || r.size == 0) {
-		if err := p.restoreAborts(ctx, v, row, &r, found); err != nil {
+		if found, err = p.restoreAborts(ctx, v, row, &r, found); err != nil {
 			return err
 		}
 	}

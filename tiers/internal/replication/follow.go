@@ -82,9 +82,12 @@ func StartAfterRemote(ctx context.Context, latest view.Source, cache *remote.Cac
 	switch log := opentxn.Cached(cache, x, resume.Truth()); {
 	case resume.UsesProducersOf(seg):
 	case seg.HasAborted || local.HasTransactions(meta.Producers):
-		start.Producers, err = log.ProducersAt(ctx, resume.At)
+		start.Producers, err = log.SnapshotAt(ctx, resume.At)
 	case seg.Epochs.EpochFor(resume.At) == b.Epoch: // the snapshot describes discarded records, and so proves little
-		start.Producers, err = log.BeforeGap(ctx, local.Range{From: resume.At, To: view.NoLimit})
+		var state *opentxn.State
+		if state, err = log.ProducersAt(ctx, resume.At); err == nil {
+			start.Producers = state.Snapshot()
+		}
 	}
 	if err != nil {
 		return later("read the open transactions in segment [%d,%d): %w; if it is damaged, run `strandline verify`",

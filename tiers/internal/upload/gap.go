@@ -10,6 +10,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/opentxn"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -46,19 +47,17 @@ func (l Gap) Row(seg tiers.RemoteSegment) tiers.RemoteSegment {
 	return seg
 }
 
-// Store passes the segments for a gap to put. before is the producer state at its start. The gap begins with an abort
-// marker for each transaction whose outcome is unknown, because the real marker may have been in it, and for each that
-// was aborted in it, because the segments with its first records may not show that.
-func (l Gap) Store(before *local.Producers, put func(tiers.RemoteSegment, *local.SegmentFiles) error) error {
+// Store passes the segments for a gap to put. state is the producer state at its start, and becomes the one at its end.
+// The gap begins with a marker for each transaction that its loss aborts. If they are not all known yet, or
+// outnumber its offsets, it gets neither markers nor a producer snapshot, and readers derive the aborts.
+func (l Gap) Store(state *opentxn.State, put func(tiers.RemoteSegment, *local.SegmentFiles) error) error {
 	var records []byte
-	markers, aborted := Gap{l.From, l.From, l.Epoch}, before.Undecided()
-	for _, o := range before.Outcomes() {
-		if !o.Commit && o.Marker < l.End {
-			p, _ := before.State(o.ProducerID)
-			aborted = append(aborted, p)
-		}
+	markers, aborted := Gap{l.From, l.From, l.Epoch}, state.AbortedBy(l.End)
+	if state.Partial || int64(len(aborted)) > int64(l.End-l.From) {
+		state.Skip(l.End)
+		return put(l.Row(tiers.RemoteSegment{}), l.Files())
 	}
-	for _, p := range aborted[:min(int64(len(aborted)), int64(l.End-l.From))] {
+	for _, p := range aborted {
 		b, err := p.Orphan().Batch(time.UnixMilli(p.LastTimestamp))
 		if err != nil {
 			return err
@@ -67,7 +66,7 @@ func (l Gap) Store(before *local.Producers, put func(tiers.RemoteSegment, *local
 		records, markers.End = append(records, b...), markers.End+1
 	}
 	if len(records) > 0 {
-		f, err := before.IndexRecords(bytes.NewReader(records), int64(len(records)), l.From, func(batch.Header) {})
+		f, err := state.IndexRecords(bytes.NewReader(records), int64(len(records)), l.From, func(batch.Header) {})
 		if err != nil {
 			return err
 		}
@@ -78,19 +77,18 @@ func (l Gap) Store(before *local.Producers, put func(tiers.RemoteSegment, *local
 		}
 	}
 	l.From = markers.End
-	return put(l.Row(tiers.RemoteSegment{}), l.Files())
+	state.Skip(l.End)
+	f := l.Files()
+	f.Producers = state.Snapshot()
+	return put(l.Row(tiers.RemoteSegment{}), f)
 }
 
-// StoreGap uploads segments without records for the offsets of m.Segment, and returns their rows. m.Producers is the
-// snapshot before those offsets, if there is one.
+// StoreGap uploads segments without records for the offsets of m.Segment, and returns their rows. before is the
+// producer state at their start.
 func StoreGap(
-	ctx context.Context, b remote.Bucket, m remote.SegmentMeta, newID func() tiers.SegmentID,
+	ctx context.Context, b remote.Bucket, m remote.SegmentMeta, before *opentxn.State, newID func() tiers.SegmentID,
 ) (rows []tiers.RemoteSegment, err error) {
 	name := tiers.TopicPartition{Topic: m.TopicName, Partition: m.Segment.Partition.Index}
-	before, err := local.LoadProducers(name.String(), m.Producers, time.Time{})
-	if err != nil {
-		return nil, err
-	}
 	put := func(like tiers.RemoteSegment, f *local.SegmentFiles) error {
 		a := Segment{Row: m.Segment, Lineage: m.Lineage.TruncateEnd(like.End), Cluster: m.Cluster, Name: name}
 		a.Row.Base, a.Row.End, a.Row.Epochs, a.Row.MaxTimestamp = like.Base, like.End, like.Epochs, like.MaxTimestamp
