@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -195,11 +196,8 @@ func (w *WAL) Writing(keys []string) bool {
 func (w *WAL) Release(
 	ctx context.Context, keys []string, writing func(keys []string) (bool, error),
 ) (left []string, holders map[tiers.PartitionID]tiers.Offset, err error) {
-	if w.o.PollEvery == 0 { // no other node can be reading the objects through an older index
-		w.mu.RLock()
-		published := w.published
-		w.mu.RUnlock()
-		if err := w.deleteReleased(ctx, published); err != nil {
+	if w.cleansUp() {
+		if err := w.deleteReleased(ctx, w.deletable()); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -235,6 +233,27 @@ func (w *WAL) Release(
 		}
 	}
 	return left, holders, w.adopt(ctx, uncommitted)
+}
+
+// publication is the last entry that was published at some time.
+type publication struct {
+	seq int64
+	at  time.Time
+}
+
+// deletable returns the last entry whose released objects no node can still be reading through an older index. It
+// spares an erase request the second maintenanceInterval for which the maintenance can keep an object.
+func (w *WAL) deletable() (seq int64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.o.PollEvery == 0 { // there is no other node
+		return w.published
+	}
+	for len(w.publications) > 0 && time.Since(w.publications[0].at) >= maintenanceInterval {
+		seq, w.publications = w.publications[0].seq, w.publications[1:]
+	}
+	w.publications = append(w.publications, publication{w.published, time.Now()})
+	return seq
 }
 
 // holders returns the end of each partition's last extent in the wanted objects. It adds the wanted

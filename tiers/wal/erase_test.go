@@ -75,3 +75,21 @@ func TestTheLoserOfAHedgedWriteEndsByItselfBeforeAnErase(t *testing.T) {
 		r.must(w.AwaitBuffered(r.Context()))
 	})
 }
+
+// The object is released just after a round of the maintenance, which would keep it for two intervals.
+func TestReleaseInAClusterTakesOneInterval(t *testing.T) {
+	withRig(t, func(r *rig) {
+		l := r.peers(1)[0]
+		keys, began := r.bucket.Keys(dataPrefix), time.Now()
+		r.must(l.Prune(r.Context(), 110, 0))
+		for len(keys) > 0 {
+			time.Sleep(time.Second)
+			var err error
+			keys, _, err = l.w.Release(r.Context(), keys, func([]string) (bool, error) { return false, nil })
+			r.must(err)
+		}
+		if took := time.Since(began); took < maintenanceInterval || took > maintenanceInterval+10*time.Second {
+			r.Errorf("the object was deleted after %s, want just over %s", took, maintenanceInterval)
+		}
+	})
+}

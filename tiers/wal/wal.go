@@ -116,7 +116,9 @@ type WAL struct {
 	published   int64         // last entry known to be in the bucket under a valid claim
 	progress    chan struct{} // closed and replaced when visible or published advances
 	watchers    map[tiers.PartitionID]chan struct{}
-	failures    map[string]error // by operation, while it is being retried
+
+	publications []publication    // in order; see deletable
+	failures     map[string]error // by operation, while it is being retried
 }
 
 // Open loads the index and starts the background tasks. If the bucket's commit log is ahead of the
