@@ -91,6 +91,9 @@ func (r *run) evidence(t *control.Topic, p *control.Partition, found []*finding)
 			Segment: f.segment, Lineage: f.lineage, Described: f.described,
 			Complete: f.valid, HasRecords: f.hasLog, Corrupt: f.corrupt,
 		}
+		if f.corrupt && f.segment.Size == 0 { // only the listing shows it
+			e.Found[i].Segment.Size = f.bare
+		}
 		if f.row {
 			e.Found[i].Row = f.rowState
 			e.Found[i].Abandoned = f.rowState == tiers.DeleteStarted && f.segment.MetaSize == 0

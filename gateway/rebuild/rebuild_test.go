@@ -312,6 +312,23 @@ func TestRebuildCorruption(t *testing.T) {
 	}
 }
 
+// The corrupt objects have no row, so only their key and size describe them.
+func TestCorruptSegmentThatWasUploadedAgainIsNoLoss(t *testing.T) {
+	for end, whole := range map[tiers.Offset]bool{40: true, 60: false} {
+		c := newCluster(t)
+		orders, lin := c.orders(1), tiers.Lineage{{Epoch: 0, Start: 0}}
+		corrupt := c.segment(orders, 0, 0, end, lin)
+		c.must(c.bucket.FlipBit(remote.MetaKey(corrupt), 60))
+		c.must(c.bucket.FlipBit(remote.SegmentKey(corrupt), 60))
+		orders.Partitions = slices.Clone(orders.Partitions)
+		orders.Partitions[0].Epoch++
+		c.segment(orders, 0, 0, 40, lin)
+		if _, rep := c.mustRebuild(); rep.Whole() != whole {
+			t.Errorf("with a corrupt segment up to offset %d, the report is %+v", end, rep.Partitions)
+		}
+	}
+}
+
 // TestRebuildHole: the segments on both sides come back, and the hole is reported.
 func TestRebuildHole(t *testing.T) {
 	c := newCluster(t)

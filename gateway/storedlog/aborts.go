@@ -46,11 +46,11 @@ func (l *Log) aborts(ctx context.Context) (aborts, error) {
 	if l.markers != nil {
 		return l.markers, nil
 	}
-	all := slices.Clone(l.Aborted)
+	all, gaps := slices.Clone(l.Aborted), gapJudge{Log: l.openTxns()}
 	for p := range l.Pieces(0, l.segmentsEnd()) {
 		gap, err := l.gapAfter(ctx, p)
 		if err == nil && gap.From < gap.To {
-			all, err = l.addAbortedBy(ctx, gap, all)
+			all, err = gaps.addAborts(ctx, gap, all)
 		}
 		if err != nil {
 			return nil, err
@@ -78,17 +78,12 @@ func (l *Log) aborts(ctx context.Context) (aborts, error) {
 func (l *Log) gapAfter(ctx context.Context, p remoteindex.Piece) (none local.Range, _ error) {
 	next, found := l.pieceFrom(p.End)
 	switch {
-	case found && next.From > p.End && p.End < l.segmentsEnd():
-		return local.Range{From: p.End, To: next.From}, nil
 	case found && p.End < l.segmentsEnd():
-		if next.Segment.MaxTimestamp >= 0 { // it has records
-			return none, nil
+		unmarked, err := l.isUnmarkedLoss(ctx, next.Segment)
+		if unmarked {
+			return local.Range{From: p.End, To: next.End}, nil
 		}
-		m, err := l.metaIfIntact(ctx, next.Segment)
-		if err != nil || m != nil && !opentxn.IsUnmarkedLoss(m.Segment, m.Producers) {
-			return none, err
-		}
-		return local.Range{From: p.End, To: next.End}, nil
+		return local.Range{From: p.End, To: next.From}, err
 	case p.End < l.segmentsEnd(), l.Index != nil && l.WAL == nil:
 		return local.Range{From: p.End, To: math.MaxInt64}, nil
 	case l.Index == nil && len(l.History.Lineage) > 0:
@@ -102,6 +97,15 @@ func (l *Log) gapAfter(ctx context.Context, p remoteindex.Piece) (none local.Ran
 	return none, nil
 }
 
+// isUnmarkedLoss is opentxn.IsUnmarkedLoss. A segment without records or metadata counts as one.
+func (l *Log) isUnmarkedLoss(ctx context.Context, seg tiers.RemoteSegment) (bool, error) {
+	if seg.MaxTimestamp >= 0 { // it has records
+		return false, nil
+	}
+	m, err := l.metaIfIntact(ctx, seg)
+	return err == nil && (m == nil || opentxn.IsUnmarkedLoss(m.Segment, m.Producers)), err
+}
+
 // metaIfIntact is Meta for a segment whose damage must not keep the others from being read.
 func (l *Log) metaIfIntact(ctx context.Context, seg tiers.RemoteSegment) (*remote.SegmentMeta, error) {
 	m, err := l.Meta(ctx, seg)
@@ -111,14 +115,28 @@ func (l *Log) metaIfIntact(ctx context.Context, seg tiers.RemoteSegment) (*remot
 	return m, err
 }
 
-// addAbortedBy adds the transactions that a gap aborts once its loss is accepted.
-func (l *Log) addAbortedBy(ctx context.Context, gap local.Range, all []local.AbortedTxn) ([]local.AbortedTxn, error) {
-	state, err := l.openTxns().ProducersAt(ctx, gap.From)
+// gapJudge finds the transactions that the gaps of a log abort once their loss is accepted. It takes them in order.
+type gapJudge struct {
+	opentxn.Log
+	earlier     *opentxn.State // the last one that rests on a producer snapshot
+	earlierFrom tiers.Offset
+}
+
+func (j *gapJudge) addAborts(ctx context.Context, gap local.Range, all []local.AbortedTxn) ([]local.AbortedTxn, error) {
+	state, err := j.ProducersAt(ctx, gap.From)
 	if err != nil {
 		return nil, err
 	}
-	for _, p := range state.AbortedBy(gap.To) {
-		all = append(all, local.AbortedTxn{ProducerID: p.ID, First: p.OpenFrom, Last: gap.From - 1})
+	add := func(s *opentxn.State, end tiers.Offset) {
+		for _, p := range s.AbortedBy(gap.To) {
+			all = append(all, local.AbortedTxn{ProducerID: p.ID, First: p.OpenFrom, Last: end - 1})
+		}
+	}
+	add(state, gap.From)
+	if j.earlier != nil && state.Partial && state.Damage == nil {
+		add(j.earlier, j.earlierFrom) // no snapshot since that gap shows the transactions that have outlasted it
+	} else {
+		j.earlier, j.earlierFrom = state, gap.From
 	}
 	return all, nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/rebuild"
+	"github.com/strandline-io/strandline/gateway/storedlog"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	owner "github.com/strandline-io/strandline/tiers/partition"
@@ -93,8 +94,13 @@ func (w *world) rowEndingAt(p *partition, end tiers.Offset) tiers.RemoteSegment 
 func (w *world) wantRestored(want ...tiers.Offset) { w.equal(w.restoredOffsets(), want) }
 
 // restoredOffsets returns the offsets that a restore from the bucket takes for committed.
-func (w *world) restoredOffsets() (offsets []tiers.Offset) {
-	log := checked(checked(rebuild.Read(w.ctx, w.bucket.Clone(), rebuild.ReadOptions{}))(w).Topics())(w)["t"].Logs[0]
+func (w *world) restoredOffsets() []tiers.Offset { return w.committedIn(w.storedLog(w.bucket.Clone())) }
+
+func (w *world) storedLog(b remote.Bucket) *storedlog.Log {
+	return checked(checked(rebuild.Read(w.ctx, b, rebuild.ReadOptions{}))(w).Topics())(w)["t"].Logs[0]
+}
+
+func (w *world) committedIn(log *storedlog.Log) (offsets []tiers.Offset) {
 	w.must(log.Read(w.ctx, 0, log.Truth.Bound, func(b batch.Batch, committed bool) error {
 		if committed && b.Count > 0 {
 			offsets = append(offsets, b.BaseOffset)

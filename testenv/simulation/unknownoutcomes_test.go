@@ -11,7 +11,6 @@ import (
 
 	"github.com/strandline-io/strandline/gateway"
 	admin "github.com/strandline-io/strandline/gateway/admin/client"
-	"github.com/strandline-io/strandline/gateway/rebuild"
 	"github.com/strandline-io/strandline/gateway/storedlog"
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
@@ -45,7 +44,7 @@ func eachAcceptance(t *testing.T, play func(w *world, a, b *machine, accept func
 	}
 }
 
-// editMeta stores a changed metadata object of the same size.
+// editMeta stores a changed metadata object.
 func (w *world) editMeta(row tiers.RemoteSegment, edit func(*remote.SegmentMeta)) {
 	raw, _ := w.bucket.Bytes(remote.MetaKey(row))
 	m := checked(remote.DecodeMeta(slices.Clone(raw)))(w)
@@ -200,19 +199,12 @@ func TestTrashIgnoresADiscardedCommit(t *testing.T) {
 
 // A range of the trash can end before a marker, and inside a segment.
 func TestPrefixOfALogHasItsOutcomes(t *testing.T) {
-	committedBelow := func(w *world, end tiers.Offset) (offsets []tiers.Offset) {
-		whole := checked(checked(rebuild.Read(w.ctx, w.bucket.Clone(), rebuild.ReadOptions{}))(w).Topics())(w)["t"].Logs[0]
-		prefix := &storedlog.Log{
+	committedBelow := func(w *world, end tiers.Offset) []tiers.Offset {
+		whole := w.storedLog(w.bucket.Clone())
+		return w.committedIn(&storedlog.Log{
 			Bucket: whole.Bucket, Chosen: slices.Collect(whole.Pieces(0, end)), Truth: remoteindex.Truth{Bound: end},
 			History: whole.Truth,
-		}
-		w.must(prefix.Read(w.ctx, 0, end, func(b batch.Batch, committed bool) error {
-			if committed {
-				offsets = append(offsets, b.BaseOffset)
-			}
-			return nil
-		}))
-		return offsets
+		})
 	}
 	directed(t, func(w *world, a, b, _ *machine) {
 		w.discardACommit(a, b, discardedCommit{oldRolls: true, newRolls: true})
@@ -223,5 +215,68 @@ func TestPrefixOfALogHasItsOutcomes(t *testing.T) {
 		w.endAt(p, pr, true, 2)
 		w.uploadAll(p, 3)
 		w.equal(committedBelow(w, 2), []tiers.Offset{0, 1})
+	})
+}
+
+// The transaction outlasts the hole, and the accepted loss after it cannot have its marker.
+func TestRestoreAbortsATransactionInALossAfterAHole(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p, marker := w.discardACommit(a, b, discardedCommit{oldRolls: true, newRolls: true})
+		w.loseSegment(w.rowEndingAt(p, 3))
+		w.loseSegment(marker)
+		w.startNodes(b)
+		checked(w.awaitLeader(p).Verify(w.ctx, marker.Base, true))(w)
+		w.must(b.admin().Reopen(w.ctx, "t", 0, true))
+		w.wantRestored(0, 4)
+	})
+}
+
+// The segment between the two holes has no snapshot, and so does not show the transaction.
+func TestRestoreAbortsATransactionInASecondHole(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p, pr := w.beginAtOffset1(true, a, b)
+		a.rollOwn()
+		for _, value := range []string{"v2", "v3"} {
+			b.rollOwn()
+			w.produce(p, value)
+		}
+		b.rollOwn()
+		w.stopNodes(b)
+		w.endAt(p, pr, true, 4)
+		w.awaitEqual("the upload", func() any { return w.awaitLeader(p).View().RemoteEnd }, 2)
+		w.failOver(p, b, a)
+		w.sleep(5 * time.Minute) // for the decisions that a may have saved
+		w.awaitEqual("the abort", func() any { return w.awaitLeader(p).View().LastStable }, 5)
+		w.uploadAll(p, 5)
+		w.produce(p, "v5")
+		w.uploadAll(p, 6)
+		w.loseSegment(w.rowEndingAt(p, 3))
+		w.loseSegment(w.rowEndingAt(p, 5))
+		log := w.storedLog(w.bucket)
+		w.editMeta(w.rowEndingAt(p, 4), func(m *remote.SegmentMeta) { m.Producers = nil })
+		w.equal(w.committedIn(log), []tiers.Offset{0, 3, 5})
+	})
+}
+
+// b uploads the transaction in an epoch without records, and no election discards anything.
+func TestAbortWithoutAnEpochOutlastsItsMarker(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p, pr := w.beginAtOffset1(true, a, b)
+		w.produce(p, "v2")
+		b.rollOwn()
+		w.endAt(p, pr, false, 3)
+		w.elect(p, b)
+		w.uploadAll(p, 4)
+		w.elect(p, a)
+		w.elect(p, b)
+		w.produce(p, "v4")
+		w.uploadAll(p, 5)
+		b.evictAll(p)
+		w.forgetMarkerEpochs(p)
+		w.must(w.bucket.Delete(w.ctx, remote.SegmentKey(w.rowEndingAt(p, 4))))
+		w.wipeNodes(a)
+		w.startNodes(b)
+		w.awaitLeader(p)
+		w.wantCommitted(0, 2, 4)
 	})
 }

@@ -7,7 +7,6 @@
 package opentxn
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -30,9 +29,14 @@ type Log struct {
 	Find  func(tiers.Offset) (remoteindex.Piece, bool)
 	Truth remoteindex.Truth // without a lineage, only discarded records show that a marker is discarded
 
-	// Only Aborts needs these. Scan visits the batches that overlap some offsets, in any tier, up to the first loss.
+	// Only Aborts needs the remaining fields.
+
+	// Scan visits the batches that overlap some offsets, in any tier. At a hole it fails if a repair may still fill
+	// that, and otherwise stops.
 	Scan   func(ctx context.Context, offsets local.Range, visit func(batch.Batch) error) error
 	Sealed bool // no election discards a marker of the last epoch
+	// Removing means that the aborted records are about to be removed, so that every doubt about an abort is an error.
+	Removing bool
 }
 
 // Indexed returns the Log that t selects from an index. Only the methods without a context work until Bucket and Meta
@@ -54,8 +58,8 @@ func Cached(c *remote.Cache, x *remoteindex.Index, t remoteindex.Truth) Log {
 	return l
 }
 
-// ProducersAt returns the state at an offset. It starts from the last producer snapshot before that offset, and reads
-// the records in between. There are some inside a segment, and after one that has no snapshot.
+// ProducersAt returns the state at an offset. It starts from the last producer snapshot before that offset. It
+// reads records only if the offset is inside a segment, or follows a segment without a snapshot.
 func (l Log) ProducersAt(ctx context.Context, at tiers.Offset) (*State, error) {
 	type step struct {
 		remoteindex.Piece
@@ -90,13 +94,18 @@ func (l Log) ProducersAt(ctx context.Context, at tiers.Offset) (*State, error) {
 	return state, nil
 }
 
-// SnapshotAt is ProducersAt for a log or a segment that keeps the result. It fails if a transaction may be missing.
+// SnapshotAt is ProducersAt for a log or a segment that keeps the result. It fails if the segment that precedes the
+// offset is damaged. Earlier damage must not hold up a replica, and those segments have their own outcomes.
 func (l Log) SnapshotAt(ctx context.Context, at tiers.Offset) ([]byte, error) {
 	state, err := l.ProducersAt(ctx, at)
 	if err != nil {
 		return nil, err
 	}
-	return state.Snapshot(), state.Damage
+	last, _ := l.Find(at - 1)
+	if state.damagedEnd > last.Segment.Base {
+		return nil, state.Damage
+	}
+	return state.Snapshot(), nil
 }
 
 func isSnapshot(b []byte) bool {
@@ -105,7 +114,7 @@ func isSnapshot(b []byte) bool {
 }
 
 // IsUnmarkedLoss reports whether a segment is an accepted loss that ends transactions without having their markers.
-// Readers then apply State.AbortedBy themselves. Every loss that a release up to 0.6.0 has stored counts as one.
+// Readers then apply State.AbortedBy themselves. Releases up to 0.6.0 stored a whole lost segment this way.
 func IsUnmarkedLoss(seg tiers.RemoteSegment, snapshot []byte) bool {
 	return seg.MaxTimestamp < 0 && seg.Size <= batch.HeaderSize*int64(max(1, len(seg.Epochs))) && len(snapshot) == 0
 }
@@ -126,7 +135,7 @@ func (l Log) replay(
 		} else {
 			state.pass(next)
 		}
-		state.Partial, state.Damage = true, cmp.Or(state.Damage, cause)
+		state.Partial, state.Damage, state.damagedEnd = true, cause, next
 	}
 	if meta != nil && IsUnmarkedLoss(meta.Segment, meta.Producers) {
 		state.Skip(end)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/internal/fault"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/plan"
 )
@@ -76,12 +77,15 @@ func (l Log) isOverruled(
 	if offsets.To <= t.Last || l.Sealed && l.Truth.Lineage.EpochFor(t.Last) == l.Truth.Lineage.Last() {
 		return false, nil
 	}
-	// Its epoch is not recorded. The marker is nearly always in its place, which one read shows.
+	// The marker's epoch is not recorded. It is nearly always in its place, which one read shows.
 	met, err := l.search(ctx, t.ProducerID, local.Range{From: t.Last, To: offsets.To}, t.Last)
 	if met == metCommit || met == metLater {
 		met, err = l.search(ctx, t.ProducerID, offsets, t.Last)
 	}
-	// Without it, either compaction has removed the whole transaction, or the log has another marker later.
+	if !l.Removing && fault.InObject(err) { // nothing suggests that the marker is discarded
+		return false, nil
+	}
+	// If the marker is absent, either compaction has removed the whole transaction, or the log has another marker later.
 	return met == metCommit || met == metLater, err
 }
 

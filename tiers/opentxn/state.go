@@ -12,10 +12,13 @@ import (
 // State is the producer state at an offset of the surviving history. It has no outcome whose marker is discarded.
 type State struct {
 	*local.Producers
-	// Partial means that it lacks the transactions that began in a hole or in unreadable records. Damage is the error
-	// of the latter.
-	Partial bool
-	Damage  error
+	// Partial means that it lacks the transactions that began in a hole or in unreadable records. Damage is the last
+	// error of the latter.
+	Partial    bool
+	Damage     error
+	damagedEnd tiers.Offset
+	// Aborted has the transactions whose abort markers were added.
+	Aborted []local.AbortedTxn
 
 	// openUntil has the transactions whose commits are discarded. The marker that has replaced one is no earlier.
 	openUntil map[transaction]tiers.Offset
@@ -28,7 +31,7 @@ type transaction struct {
 }
 
 // Add applies the next batch.
-func (s *State) Add(h batch.Header, b []byte) error {
+func (s *State) Add(h batch.Header, b []byte) (err error) {
 	if h.IsGap() {
 		s.pass(h.Next())
 		return nil
@@ -36,7 +39,7 @@ func (s *State) Add(h batch.Header, b []byte) error {
 	if s.decoder == nil {
 		s.decoder = batch.NewDecoder(0)
 	}
-	_, err := s.Replay(s.decoder, h, b, nil)
+	s.Aborted, err = s.Replay(s.decoder, h, b, s.Aborted)
 	return err
 }
 

@@ -166,3 +166,30 @@ func TestLossAfterTheDiskAbortsMoreTransactionsThanItHasOffsets(t *testing.T) {
 		r.equal(r.b.View().LastStable, r.b.View().LogEnd)
 	})
 }
+
+// The lost tail begins with an epoch of one offset, and no record follows it.
+func TestLostTailNeedsNoOffsetsForItsMarkers(t *testing.T) {
+	w := newWorld(t)
+	d := w.drive()
+	a := batchCall(Transaction{ProducerID: 8, Serial: 1}, 0, "a")
+	b := batchCall(Transaction{ProducerID: 9, Serial: 1}, 0, "b")
+	d.together(a, b)
+	for _, value := range []string{"of the first epoch", "of the second"} {
+		d.must(one(value))
+		d.end()
+		w.id.Epoch++
+		w.rows.epoch = w.id.Epoch
+		w.restart(func() {})
+		d = w.drive()
+	}
+	d.end()
+	w.restart(func() { w.editClosedLog(firstLog, func(log []byte) []byte { return log[:len(a.data)+len(b.data)] }) })
+	w.id.Leader, w.id.Node = nodeA, nodeA
+	w.id.Replicas, w.id.InSync = []tiers.NodeID{nodeA, nodeB}, []tiers.NodeID{nodeA}
+	w.tweak = func(d *Deps) { d.AcceptLoss, d.Acknowledged, d.Losses = true, 4, new(lossList) }
+	o := w.open()
+	defer w.close(o)
+	if end := o.View().LogEnd; end != 4 {
+		t.Errorf("the log ends at offset %d, want 4", end)
+	}
+}

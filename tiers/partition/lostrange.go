@@ -34,11 +34,14 @@ func (s *state) giveUpTail(o opening, end tiers.Offset) (err error) {
 		return s.local.Sync()
 	}
 	if known := s.lostLineage(o); known != nil {
-		return s.extendOverLoss(o, known, end, func(gap upload.Gap) error {
+		return s.extendOverLoss(o, known, end, func(gap upload.Gap, resumes tiers.Offset) error {
 			if gap.End == end { // the transactions that are open may still continue
 				return s.appendGap(gap)
 			}
-			return s.appendGapWithMarkers(gap)
+			if resumes == end { // no marker follows that could end the wrong transaction
+				resumes = noLimit
+			}
+			return s.appendGapWithMarkers(gap, resumes)
 		})
 	}
 	lineage := s.local.Lineage()
@@ -125,17 +128,25 @@ func (s *state) logGivenUp(r local.Range) {
 }
 
 // extendOverLoss continues the local log up to end with the batches of the running replicas, and calls skip for
-// the offsets that they lack.
-func (s *state) extendOverLoss(o opening, lineage tiers.Lineage, end tiers.Offset, skip func(upload.Gap) error) error {
+// the offsets that they lack. A loss has one gap for each epoch, and the records resume after the last.
+func (s *state) extendOverLoss(
+	o opening, lineage tiers.Lineage, end tiers.Offset, skip func(gap upload.Gap, resumes tiers.Offset) error,
+) error {
 	gaps, err := s.acceptLacking(o, lineage, local.Range{From: s.local.LogEnd(), To: end})
 	if err != nil {
 		return err
 	}
-	for _, gap := range gaps {
+	for i, gap := range gaps {
 		if err := s.copyFromReplicas(o, lineage, gap.From); err != nil {
 			return err
 		}
-		if err := skip(gap); err != nil {
+		resumes := gap.End
+		for _, next := range gaps[i+1:] {
+			if next.From == resumes {
+				resumes = next.End
+			}
+		}
+		if err := skip(gap, resumes); err != nil {
 			return err
 		}
 	}
@@ -172,14 +183,14 @@ func (s *state) copyFromReplicas(o opening, lineage tiers.Lineage, end tiers.Off
 	return nil
 }
 
-var errTooFewOffsets = errors.New("are lost, and are too few for the markers of the transactions that may have " +
-	"ended there: stop the other replicas and repeat this command, which gives up their later records too")
+var errTooFewOffsets = errors.New("the lost offsets are too few for the markers of the open transactions")
 
 // appendGapWithMarkers begins a gap with the markers that may have been in it. A producer's next marker would
-// otherwise decide about its earlier transaction too.
-func (s *state) appendGapWithMarkers(gap upload.Gap) error {
-	if len(s.local.Producers().Open()) > int(gap.End-gap.From) {
-		return fmt.Errorf("offsets [%d,%d) %w", gap.From, gap.End, errTooFewOffsets)
+// otherwise decide about its earlier transaction too, so all of them must fit before the records resume.
+func (s *state) appendGapWithMarkers(gap upload.Gap, resumes tiers.Offset) error {
+	if tiers.Offset(len(s.local.Producers().Open())) > resumes-gap.From {
+		return fmt.Errorf("give up offsets [%d,%d): %w; stop the other replicas and repeat this command, which gives up "+
+			"their later records too", gap.From, resumes, errTooFewOffsets)
 	}
 	if err := s.endLostTransactions(gap.End, gap.Epoch); err != nil {
 		return err

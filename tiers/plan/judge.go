@@ -204,7 +204,7 @@ func (j *Judgment) rule(s Judged) Ruling {
 		// An unfinished upload guaranteed nothing. One without a row may have finished after the snapshot
 		// if both of its objects exist, or the metadata object, which is written last.
 		finished := !listed && (f.Corrupt || s.Segment.Base >= j.LogEnd && (!f.HasRecords || e.Unlisted))
-		r.Loss = r.Verdict == Incomplete && finished
+		r.Loss = r.Verdict == Incomplete && finished && !j.uploadedAgain(s.Segment)
 	case Missing, Elsewhere, Invalid, Stranded:
 		if row, ok := j.lostTail[s.Segment.ID]; ok && (!e.AcceptLoss || e.InPlace) {
 			r.Row = row
@@ -244,6 +244,14 @@ func (j *Judgment) refine(judged Judged, f *Found) Verdict {
 		return MissingDuplicate
 	}
 	return Missing
+}
+
+// uploadedAgain reports whether a later leader has replaced a segment whose end is unknown. Only an equal size shows
+// that the replacement is no shorter.
+func (j *Judgment) uploadedAgain(s tiers.RemoteSegment) bool {
+	return slices.ContainsFunc(j.Kept, func(k tiers.RemoteSegment) bool {
+		return k.Base == s.Base && k.Size == s.Size && k.CopierEpoch > s.CopierEpoch
+	})
 }
 
 func (j *Judgment) inWAL(s tiers.RemoteSegment) bool {

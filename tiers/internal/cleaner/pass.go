@@ -173,7 +173,7 @@ func (p *Pass) open(ctx context.Context, limit tiers.Offset, aged bool) (log *Lo
 	if v.Files == nil {
 		return nil, v.Err
 	}
-	aborted, err := p.Reader.Aborted(ctx, v, max(v.LogStart, p.skipUnchanged(log)), log.End())
+	aborted, err := p.Reader.AbortedToRemove(ctx, v, max(v.LogStart, p.skipUnchanged(log)), log.End())
 	for _, txn := range aborted {
 		log.Aborted[txn.ProducerID] = append(log.Aborted[txn.ProducerID], txn)
 	}

@@ -24,7 +24,18 @@ import (
 // A segment that holds the range also has the outcomes of the transactions that are open at its
 // end. They keep its aborted records hidden if the segment with the markers is lost.
 func (rd *Reader) Aborted(ctx context.Context, v *view.View, from, end tiers.Offset) ([]local.AbortedTxn, error) {
-	l := lookup{Reader: rd, v: v, from: from, end: end}
+	return (&lookup{Reader: rd, v: v, from: from, end: end}).run(ctx)
+}
+
+// AbortedToRemove is Aborted for a rewrite, which cannot be corrected later. See opentxn.Log.Removing.
+func (rd *Reader) AbortedToRemove(
+	ctx context.Context, v *view.View, from, end tiers.Offset,
+) ([]local.AbortedTxn, error) {
+	return (&lookup{Reader: rd, v: v, from: from, end: end, removing: true}).run(ctx)
+}
+
+func (l *lookup) run(ctx context.Context) ([]local.AbortedTxn, error) {
+	rd, v, from, end := l.Reader, l.v, l.from, l.end
 	for p := range v.Index.Pieces(from, v.LocalReadStart(), v.Readable()) {
 		if err := l.addUnmarked(ctx, p); err != nil {
 			return nil, err

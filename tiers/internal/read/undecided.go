@@ -29,6 +29,7 @@ type lookup struct {
 	*Reader
 	v         *view.View
 	from, end tiers.Offset
+	removing  bool
 
 	found    []local.AbortedTxn
 	holders  []Segment         // the segments that hold the range
@@ -44,7 +45,9 @@ func (l *lookup) pass(p remoteindex.Piece, served tiers.Offset) {
 // add adds the aborts that a segment names, as far as they hold in the surviving history.
 func (l *lookup) add(ctx context.Context, p remoteindex.Piece, index []local.AbortedTxn, snapshot []byte) error {
 	named := opentxn.Named{Segment: p.Segment, Served: servedEnd(l.v, p), Index: index, Snapshot: snapshot}
-	aborts, err := l.openTxns(l.v).Aborts(ctx, named, l.end)
+	log := l.openTxns(l.v)
+	log.Removing = l.removing
+	aborts, err := log.Aborts(ctx, named, l.end)
 	if err == nil {
 		l.found = append(l.found, aborts...)
 		return nil

@@ -23,7 +23,17 @@ import (
 func (p *Pass) restoreAborts(
 	ctx context.Context, v *view.View, row tiers.RemoteSegment, r *segmentRecords, found salvaged,
 ) (salvaged, error) {
-	r.indexed = true // no batch is left, or the other copies have supplied the index
+	if !r.indexed && r.size > 0 { // no other copy has an index, so the markers that are left must supply one
+		state, err := p.openTxns(v.Without(row.ID)).ProducersAt(ctx, r.offsets.From)
+		if err == nil {
+			err = r.replay(ctx, state, r.offsets)
+		}
+		if err != nil {
+			return found, err
+		}
+		r.aborted = abortedWithin(state.Aborted, r.offsets)
+	}
+	r.indexed = true
 	for _, lost := range found.lost {
 		state, err := p.producersIn(ctx, v.Without(row.ID), *r, lost.From)
 		if err != nil {

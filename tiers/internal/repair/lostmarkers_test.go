@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"bytes"
 	"context"
 	"slices"
 	"testing"
@@ -62,5 +63,21 @@ func TestAcceptedLossGivesUpTheTransactionsThatGetNoMarker(t *testing.T) {
 func TestAcceptedLossLeavesNoEarlierTransactionWithoutAMarker(t *testing.T) {
 	if _, _, err := lossBesideOpenTransactions(t, 2); tiers.KindOf(err) != tiers.Conflict {
 		t.Errorf("the error is %v, want a refusal", err)
+	}
+}
+
+// No copy has the transaction index. The corrupt batch was the marker of the third transaction.
+func TestAcceptedLossDerivesTheIndexFromTheIntactMarkers(t *testing.T) {
+	content := slices.Concat(data(0, 7, "aborted"), marker(1, false), data(2, 7, "committed"), marker(3, true),
+		data(4, 7, "undecided"), marker(5, false))
+	content[len(content)-1] ^= 1
+	p, v := new(Pass), newHost(t, 6).view()
+	r := segmentRecords{
+		ReaderAt: bytes.NewReader(content), size: int64(len(content)), offsets: local.Range{To: 6}, lineage: v.Lineage,
+	}
+	checked(p.restoreAborts(t.Context(), v, tiers.RemoteSegment{End: 6}, &r, checked(r.salvage(t.Context(), nil))))
+	want := []local.AbortedTxn{{ProducerID: 7, First: 0, Last: 1, LastStable: 2}, {ProducerID: 7, First: 4, Last: 5}}
+	if !r.indexed || !slices.Equal(r.aborted, want) {
+		t.Errorf("the aborted transactions are %v, want %v", r.aborted, want)
 	}
 }

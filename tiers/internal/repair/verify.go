@@ -448,7 +448,7 @@ func (p *Pass) repairRemote(ctx context.Context, v *view.View, row tiers.RemoteS
 	if !r.indexed && !p.accept { // its aborted transactions are unknown, so it stays reported for a backup to restore
 		return nil
 	}
-	if lostIndex && len(found.lost) > 0 && (r.indexed || r.size == 0) {
+	if lostIndex && len(found.lost) > 0 {
 		if found, err = p.restoreAborts(ctx, v, row, &r, found); err != nil {
 			return err
 		}
