@@ -168,7 +168,7 @@ func (l *Log) openTxns() opentxn.Log {
 		}
 		return l.pieceAt(at)
 	}
-	return opentxn.Log{Bucket: l.Bucket, Meta: l.Meta, Find: find, Truth: l.history(), Scan: l.scan}
+	return opentxn.Log{Bucket: l.Bucket, Meta: l.Meta, Find: find, Truth: l.history(), Scan: l.scan, Sealed: l.WAL != nil}
 }
 
 // scan visits the batches of the segments that overlap some offsets, up to the first gap.
