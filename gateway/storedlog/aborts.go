@@ -58,19 +58,42 @@ func (l *Log) aborts(ctx context.Context) (aborts, error) {
 		if !p.Segment.HasAborted {
 			continue
 		}
-		m, err := l.Meta(ctx, p.Segment)
+		txns, err := l.txnIndex(ctx, p)
 		if err != nil {
 			return nil, err
-		}
-		txns, err := local.DecodeTxnIndex(m.TxnIndex)
-		if err != nil {
-			return nil, corrupt(remote.MetaKey(p.Segment), err)
 		}
 		discarded := func(t local.AbortedTxn) bool { return t.Last >= p.End }
 		all = append(all, slices.DeleteFunc(txns, discarded)...)
 	}
 	l.markers = newAborts(all)
 	return l.markers, nil
+}
+
+// txnIndex returns the transaction index of a piece's segment. If that is lost, its markers supply one.
+func (l *Log) txnIndex(ctx context.Context, p remoteindex.Piece) ([]local.AbortedTxn, error) {
+	m, err := l.metaIfIntact(ctx, p.Segment)
+	if err != nil {
+		return nil, err
+	}
+	if m == nil {
+		state, err := l.openTxns().ProducersAt(ctx, p.End)
+		if err != nil {
+			return nil, err
+		}
+		return state.Aborted, state.Damage
+	}
+	txns, err := local.DecodeTxnIndex(m.TxnIndex)
+	if err != nil {
+		return nil, corrupt(remote.MetaKey(p.Segment), err)
+	}
+	return txns, nil
+}
+
+// abortedAtEnd returns the transactions that the chosen pieces leave open, unless they are known to be committed.
+func (l *Log) abortedAtEnd(ctx context.Context) (aborts, error) {
+	gaps, after := gapJudge{Log: l.openTxns()}, local.Range{From: l.Chosen[len(l.Chosen)-1].End, To: math.MaxInt64}
+	all, err := gaps.addAborts(ctx, after, nil)
+	return newAborts(all), err
 }
 
 // gapAfter returns the offsets after a piece whose markers are missing, which may be none. That includes all after the

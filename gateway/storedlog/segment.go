@@ -36,33 +36,49 @@ func corrupt(key string, cause error) error {
 }
 
 // readPiece visits the batches of a segment up to the end of p, with the aborted transactions that the
-// segment itself names. Those include the ones whose markers were never uploaded.
+// segment itself names. Those include the ones whose markers were never uploaded. A segment without metadata
+// is read as far as its batches are valid.
 func (l *Log) readPiece(ctx context.Context, p remoteindex.Piece, visit func(batch.Batch, aborts) error) error {
-	m, err := l.Meta(ctx, p.Segment)
+	m, err := l.metaIfIntact(ctx, p.Segment)
 	if err != nil {
 		return err
 	}
-	txns, err := local.DecodeTxnIndex(m.TxnIndex)
-	if err != nil {
-		return corrupt(remote.MetaKey(p.Segment), err)
+	seg, own := p.Segment, aborts{}
+	if m != nil {
+		seg.Size = m.Segment.Size
+		own, err = l.namedAborts(ctx, p, m)
+	} else if l.Index == nil && len(l.History.Lineage) == 0 { // see gapAfter
+		own, err = l.abortedAtEnd(ctx)
 	}
-	named := opentxn.Named{Segment: m.Segment, Served: l.servedEnd(m.Segment, p.End), Index: txns, Snapshot: m.Producers}
-	if txns, err = l.openTxns().Aborts(ctx, named, math.MaxInt64); err != nil {
+	if err != nil {
 		return err
 	}
-	own := newAborts(txns)
-	seg := p.Segment
-	seg.Size = m.Segment.Size
+	next := seg.Base
 	err = scanner.New(ctx, l.Bucket, seg, m).Batches(func(b batch.Batch) error {
 		if b.BaseOffset >= p.End {
 			return errPieceEnds
 		}
+		next = b.Next()
 		return visit(b, own)
 	})
-	if errors.Is(err, errPieceEnds) {
+	switch {
+	case errors.Is(err, errPieceEnds):
 		return nil
+	case err == nil && m == nil && next < p.End: // no checksum has covered the base offsets
+		return corrupt(remote.SegmentKey(seg), fmt.Errorf("its batches end at offset %d", next))
 	}
 	return err
+}
+
+// namedAborts returns the aborts that the metadata of a piece names, as far as they hold in this log.
+func (l *Log) namedAborts(ctx context.Context, p remoteindex.Piece, m *remote.SegmentMeta) (aborts, error) {
+	txns, err := local.DecodeTxnIndex(m.TxnIndex)
+	if err != nil {
+		return nil, corrupt(remote.MetaKey(p.Segment), err)
+	}
+	named := opentxn.Named{Segment: m.Segment, Served: l.servedEnd(m.Segment, p.End), Index: txns, Snapshot: m.Producers}
+	txns, err = l.openTxns().Aborts(ctx, named, math.MaxInt64)
+	return newAborts(txns), err
 }
 
 var errPieceEnds = errors.New("the piece ends before its segment")

@@ -18,6 +18,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/deleter"
+	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/scanner"
 )
@@ -56,13 +57,10 @@ func (p *Positions) walk() func() bool {
 }
 
 // rewrite stores the records of e that stay, in segments that cover its offsets up to e.keepBelow. It returns none
-// if the original is damaged, because no restore could have read that either.
+// if the records are damaged, because no restore could have read those either.
 func (b *Bin) rewrite(ctx context.Context, e Erasure, segmentBytes int) ([]tiers.RemoteSegment, error) {
-	meta, err := (&storedlog.Log{Bucket: b.o.Bucket}).Meta(ctx, e.RemoteSegment)
-	if errors.Is(err, remote.ErrNotFound) || errors.Is(err, remote.ErrChecksum) {
-		return nil, nil
-	}
-	if err != nil {
+	meta, err := b.metaToRewrite(ctx, e.RemoteSegment)
+	if meta == nil {
 		return nil, unavailable(err)
 	}
 	w := &segmentWriter{
@@ -86,6 +84,31 @@ func (b *Bin) rewrite(ctx context.Context, e Erasure, segmentBytes int) ([]tiers
 		failure = errors.Join(failure, b.deleteSegment(ctx, Topic{}, deleter.FailedRewrite, s))
 	}
 	return nil, failure
+}
+
+// metaToRewrite returns the metadata of a segment, and derives it from the records if it is lost. It returns nil if
+// those are damaged or transactional, because new metadata would lack the aborts of transactions that began earlier.
+func (b *Bin) metaToRewrite(ctx context.Context, s tiers.RemoteSegment) (*remote.SegmentMeta, error) {
+	isLost := func(err error) bool {
+		return errors.Is(err, remote.ErrNotFound) || errors.Is(err, remote.ErrChecksum) ||
+			tiers.KindOf(err) == tiers.CorruptMessage
+	}
+	meta, err := (&storedlog.Log{Bucket: b.o.Bucket}).Meta(ctx, s)
+	if !isLost(err) {
+		return meta, err
+	}
+	var transactional bool
+	meta, err = partition.ScanRecords(ctx, b.o.Bucket, s, func(h batch.Header) {
+		transactional = transactional || h.Transactional()
+	})
+	switch {
+	case isLost(err), err == nil && transactional:
+		return nil, nil
+	case err != nil:
+		return nil, err
+	}
+	meta.Lineage = meta.Segment.Epochs
+	return meta, nil
 }
 
 // segmentWriter is one attempt to rewrite a segment.

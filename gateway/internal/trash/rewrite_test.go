@@ -30,6 +30,7 @@ func storeNine(t *testing.T, b *Bin) tiers.RemoteSegment {
 }
 
 func TestRewriteKeepsExactlyTheOtherRemovedRecords(t *testing.T) {
+	const withoutMeta = "without the metadata object"
 	garbledOffset := memory.Fault{Ops: memory.OpRead, Key: ".log", Flip: true, FlipAt: 7}
 	for name, c := range map[string]struct {
 		limit, segments int
@@ -38,6 +39,7 @@ func TestRewriteKeepsExactlyTheOtherRemovedRecords(t *testing.T) {
 		"in one segment":           {rewriteBytes, 1, nil},
 		"in several segments":      {1, 3, nil},
 		"after a garbled download": {1, 3, []memory.Fault{garbledOffset}},
+		withoutMeta:                {1, 3, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bucket := memory.New()
@@ -47,12 +49,16 @@ func TestRewriteKeepsExactlyTheOtherRemovedRecords(t *testing.T) {
 			for _, f := range c.faults {
 				bucket.Add(f)
 			}
+			others := 2 // the objects of the original
+			if name == withoutMeta && bucket.Delete(t.Context(), remote.MetaKey(original)) == nil {
+				others--
+			}
 			e := Erasure{RemoteSegment: original, keepBelow: 8}
 			for _, at := range []int64{1, 3, 4, 5} {
 				e.Drop.Add(at)
 			}
 			rewrites, err := b.rewrite(t.Context(), e, c.limit)
-			if err != nil || len(rewrites) != c.segments || len(bucket.Keys("")) != 2+2*c.segments {
+			if err != nil || len(rewrites) != c.segments || len(bucket.Keys("")) != others+2*c.segments {
 				t.Fatalf("%+v in %q: %v", rewrites, bucket.Keys(""), err)
 			}
 			m := Manifest{Gen: 1, To: 9, Pieces: []Piece{pieceOf(original, 0, 9)}}

@@ -168,20 +168,20 @@ func joinEpochs(earlier tiers.Lineage, m trash.Manifest) tiers.Lineage {
 	return joined
 }
 
-// dropMissing turns the pieces whose objects are gone into gaps.
+// dropMissing turns the pieces whose records are gone into gaps.
 func (s *Service) dropMissing(ctx context.Context, m *trash.Manifest) error {
 	if len(m.Pieces) == 0 {
 		return nil
 	}
-	objects := map[tiers.SegmentID]int{}
+	present := map[tiers.SegmentID]bool{}
 	for o, err := range s.deps.Bucket.List(ctx, remote.ListOptions{Prefix: remote.PartitionPrefix(m.Partition)}) {
 		if err != nil {
 			return tiers.E(tiers.RemoteUnavailable, "list the objects of", m.Partition.String(), "%w", err)
 		}
-		if name, err := remote.ParseKey(o.Key); err == nil {
-			objects[name.ID]++
+		if name, err := remote.ParseKey(o.Key); err == nil && !name.Meta {
+			present[name.ID] = true
 		}
 	}
-	m.Pieces = slices.DeleteFunc(m.Pieces, func(p trash.Piece) bool { return objects[p.ID] < 2 })
+	m.Pieces = slices.DeleteFunc(m.Pieces, func(p trash.Piece) bool { return !present[p.ID] })
 	return nil
 }
