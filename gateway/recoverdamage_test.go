@@ -152,11 +152,13 @@ func TestRecoverNamesDamage(t *testing.T) {
 			r := h.strike(t, disaster{beforeBackup, lostStore, atBackup, false})
 			for _, key := range r.bucket.Keys(remote.TopicsPrefix) {
 				if name, _ := remote.ParseKey(key); name.Base > 0 && isClassic(t, r.bucket, name) {
-					mustDamage(t, r.bucket.FlipBit(key, 40))
+					content, _ := r.bucket.Bytes(key)
+					mustDamage(t, errors.Join(r.bucket.FlipBit(key, 40), r.bucket.FlipBit(key, int64(len(content)-1))))
 				}
 			}
+			// Its first and last batches are corrupt, and the disk has the first.
 			plan, err := Recover(t.Context(), h.config, r.deps())
-			if err != nil || !strings.Contains(fmt.Sprint(plan.Missing), "of classic/0, from offset 4") {
+			if err != nil || !strings.Contains(fmt.Sprint(plan.Missing), "of classic/0, from offset 11") {
 				t.Errorf("%v\n%s", err, planText(plan))
 			}
 		})

@@ -76,6 +76,7 @@ func TestEveryWriteToTheBucketIsKnown(t *testing.T) {
 		"gateway/policies/datasets.go":            2,
 		"gateway/policies/journalcluster.go":      1,
 		"gateway/policies/push.go":                3,
+		"gateway/rebuild/damaged.go":              1,
 		"gateway/rebuild/repeat.go":               1,
 		"gateway/rebuild/salvage.go":              1,
 		"tiers/internal/upload/producers.go":      1,

@@ -1,12 +1,14 @@
 package rebuild
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -23,13 +25,16 @@ type finding struct {
 	valid    bool               // both objects exist and are valid
 	verified bool               // valid, and read from the bucket rather than regenerated
 	hasLog   bool               // the listing has the records object
+	logSize  int64              // its size there
 	corrupt  bool               // both objects exist, but one is corrupt
 	hasTxns  bool               // its producer snapshot has transactional producers
 	problem  string             // why the segment is not intact
 	lineage  tiers.Lineage      // of the log below its end, from the metadata object
 	bare     int64              // size of the records object if the metadata object is missing or corrupt, else 0
 
-	// described is the segment according to a metadata object that has neither records nor a finished row.
+	keptEnd tiers.Offset // of the last part that was kept, if the segment is damaged and its own end is unknown
+
+	// described is the segment according to a metadata object that has neither usable records nor a finished row.
 	described *tiers.RemoteSegment
 }
 
@@ -74,6 +79,9 @@ func (r *run) findTopic(ctx context.Context, id tiers.TopicID, rows []*finding) 
 	for _, f := range out.segments {
 		p := pairs[f.segment.ID]
 		f.hasLog = p.log != nil
+		if f.hasLog {
+			f.logSize = p.log.Size
+		}
 		f.verified = f.verified && p.log != nil && p.meta != nil
 		if f.verified || f.rowState == tiers.DeleteStarted { // the latter is never read again
 			progress.checked.Add(1)
@@ -105,6 +113,25 @@ func verifiedAmong(finds []*topicFinds) map[tiers.SegmentID]*finding {
 		}
 	}
 	return out
+}
+
+func byBase(a, b *finding) int { return cmp.Compare(a.segment.Base, b.segment.Base) }
+
+// inHistoryOf reports whether f belongs to the current history of one of a topic's partitions.
+func (f *finding) inHistoryOf(t *control.Topic) bool {
+	i := int(f.segment.Partition.Index)
+	return i < len(t.Partitions) && f.segment.Gen == t.Partitions[i].Gen
+}
+
+// finishedBeside returns the other finished segments of f's log.
+func (t *topicFinds) finishedBeside(f *finding) (others []*finding) {
+	for _, o := range t.segments {
+		sameLog := o.segment.Partition == f.segment.Partition && o.segment.Gen == f.segment.Gen
+		if o != f && sameLog && (o.valid || o.rowState == tiers.CopyFinished) {
+			others = append(others, o)
+		}
+	}
+	return others
 }
 
 // lastEpoch returns the highest leader epoch in which a segment was uploaded.
@@ -241,8 +268,10 @@ func (f *finding) read(ctx context.Context, b remote.Bucket, p pair, known func(
 		f.problem = "the metadata object describes a different segment than its key"
 	case s.Size != obj.Size:
 		f.problem = fmt.Sprintf("the records object has %d bytes, its metadata specifies %d", obj.Size, s.Size)
+		f.describeAs(meta)
 	case obj.HasCRC && obj.CRC32C != s.CRC32C:
-		f.problem, f.lineage = "the checksum of the records object does not match its metadata", meta.Lineage
+		f.problem = "the checksum of the records object does not match its metadata"
+		f.describeAs(meta)
 	case f.rowState == tiers.CopyFinished && (s.CRC32C != f.segment.CRC32C || s.End != f.segment.End):
 		f.problem = "the metadata object does not match the control database"
 	case s.Valid() != nil:
@@ -266,13 +295,21 @@ func (f *finding) describe(ctx context.Context, b remote.Bucket, key string) err
 	if err != nil {
 		return f.unreadable(err, "read metadata object")
 	}
-	if corrupt == nil && remote.MetaKey(meta.Segment) == key && meta.Segment.Valid() == nil {
-		f.lineage = meta.Lineage
-		if f.rowState != tiers.CopyFinished {
-			f.described = &meta.Segment
-		}
+	if corrupt == nil && remote.MetaKey(meta.Segment) == key {
+		f.describeAs(meta)
 	}
 	return nil
+}
+
+// describeAs notes the metadata of unusable records. It is written last, so their offsets were assigned.
+func (f *finding) describeAs(meta *SegmentFacts) {
+	if meta.Segment.Valid() != nil {
+		return
+	}
+	f.lineage = meta.Lineage
+	if f.rowState != tiers.CopyFinished {
+		f.described = &meta.Segment
+	}
 }
 
 // unreadable distinguishes a bad object from an unreachable bucket, which ends the run.

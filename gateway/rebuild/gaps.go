@@ -103,6 +103,21 @@ func (r *run) noteResumption(id tiers.PartitionID, p *control.Partition, end tie
 	}
 }
 
+// givenUp returns the offsets of a history whose loss the state records as accepted.
+func (r *run) givenUp(id tiers.PartitionID, gen tiers.HistoryGen) (ranges []seal.Range, _ error) {
+	i := slices.IndexFunc(r.state.Documents, func(d control.Document) bool { return d.Kind == acceptedloss.Kind })
+	if i < 0 {
+		return nil, nil
+	}
+	recorded, err := acceptedloss.Decode(r.state.Documents[i].Body)
+	for _, l := range recorded.Losses {
+		if l.Of(id, gen) {
+			ranges = append(ranges, seal.Range{From: l.From, End: l.End})
+		}
+	}
+	return ranges, err
+}
+
 // recordForReplicas adds the WAL's losses and the resumptions to the state.
 func (r *run) recordForReplicas() error {
 	if len(r.lostInWAL)+len(r.resumptions) == 0 {

@@ -4,6 +4,7 @@ package rebuild
 // backup has, and the disk. The database shows which offsets should exist, so the rest is the loss.
 
 import (
+	"context"
 	"fmt"
 	"math"
 	"slices"
@@ -17,14 +18,19 @@ import (
 
 // reconcileKept completes res, which describes the backup's segments, to the log that the nodes will serve.
 func (r *run) reconcileKept(
-	t *control.Topic, p *control.Partition, res *plan.Judgment,
-) (sealed *SealReport, unconfirmed []Gap) {
+	ctx context.Context, t *control.Topic, p *control.Partition, res *plan.Judgment,
+) (sealed *SealReport, unconfirmed []Gap, _ error) {
 	k, id := r.kept, tiers.PartitionID{Topic: t.ID, Index: p.Index}
 	name, end := fmt.Sprintf("%s-%d", t.Name, p.Index), max(res.LogEnd, p.LogStart)
 	var missing []seal.Range
 	tail := k.tails[id]
 	if p.Seal.Sealed() {
 		sealed, missing = r.keepSealed(t, p, res)
+		released, err := r.planReleased(ctx, t, p, within(missing, []seal.Range{{End: sealed.WALStart}}))
+		if err != nil {
+			return nil, nil, err
+		}
+		missing = without(missing, released)
 		end = max(sealed.WALEnd, p.LogStart)
 		delete(k.tails, id) // the WAL's index has the end
 	} else {
@@ -80,7 +86,7 @@ func (r *run) reconcileKept(
 		r.report.noteRoutine("offsets %v of %s are neither in the backup nor on disk: to continue without them, run "+
 			"`strandline verify`, and then `strandline topic reopen %s/%d --accept-loss`", m, name, t.Name, p.Index)
 	}
-	return sealed, unconfirmed
+	return sealed, unconfirmed, nil
 }
 
 // await adds the replicas of a cluster's partition to the nodes whose disks are needed.

@@ -5,6 +5,7 @@ package rebuild
 
 import (
 	"cmp"
+	"context"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/trash"
@@ -13,7 +14,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-func (r *run) recoverPartition(t *control.Topic, p *control.Partition, found []*finding) {
+func (r *run) recoverPartition(ctx context.Context, t *control.Topic, p *control.Partition, found []*finding) error {
 	id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
 	r.followPurge(t, p, found)
 	judgment := plan.Judge(r.evidence(t, p, found))
@@ -34,15 +35,19 @@ func (r *run) recoverPartition(t *control.Topic, p *control.Partition, found []*
 
 	var sealed *SealReport
 	var unconfirmed []Gap
+	var err error
 	switch {
 	case r.kept != nil:
-		sealed, unconfirmed = r.reconcileKept(t, p, judgment)
+		sealed, unconfirmed, err = r.reconcileKept(ctx, t, p, judgment)
 	case p.Seal.Sealed():
-		sealed, unconfirmed = r.reconcileSealed(t, p, judgment)
+		sealed, unconfirmed, err = r.reconcileSealed(ctx, t, p, judgment)
 	case !r.opts.InPlace: // the disk may have what the bucket lacks
 		r.reconcileGaps(t, p, judgment)
 	case r.opts.Recovering && t.Configs["remote.storage.enable"] != "false": // otherwise they were deleted on request
 		r.noteLostTail(id, judgment)
+	}
+	if err != nil {
+		return err
 	}
 	r.noteResumption(id, p, judgment.LogEnd)
 	rep := PartitionReport{
@@ -71,6 +76,7 @@ func (r *run) recoverPartition(t *control.Topic, p *control.Partition, found []*
 	}
 	r.lineages[id] = judgment.Lineage
 	r.report.Partitions = append(r.report.Partitions, rep)
+	return nil
 }
 
 func (r *run) evidence(t *control.Topic, p *control.Partition, found []*finding) plan.Evidence {
@@ -106,7 +112,7 @@ func (r *run) evidence(t *control.Topic, p *control.Partition, found []*finding)
 func (r *run) reportRuling(rep *PartitionReport, f *finding, ruling plan.Ruling) {
 	s, verdict := ruling.Segment, ruling.Verdict.String()
 	problem := func(what string) {
-		rep.Problems = append(rep.Problems, Problem{s.ID, s.Base, s.End, what, ruling.Loss})
+		rep.Problems = append(rep.Problems, Problem{s.ID, max(s.Base, f.keptEnd), s.End, what, ruling.Loss})
 	}
 	switch ruling.Verdict {
 	case plan.Keep:

@@ -194,6 +194,8 @@ type pass struct {
 	survivorContinues bool                                    // see Inspection.SurvivorContinues
 	surviving         map[tiers.PartitionID]control.Partition // of Options.Survivor, once they are needed
 	salvages          []salvage
+	released          *wal.Released                               // once it is needed
+	parts             map[string]part                             // of damaged segments, by their own keys
 	survivingUploads  map[tiers.PartitionID][]tiers.RemoteSegment // of Options.Survivor, once they are needed
 
 	lostTails    []promotion.Tail // see noteLostTail
@@ -277,7 +279,9 @@ func (r *run) read(ctx context.Context) error {
 	if r.kept == nil || r.kept.resumed {
 		r.restoreOffsets()
 	}
-	r.reconcile(found)
+	if err := r.reconcile(ctx, found); err != nil {
+		return err
+	}
 	if r.kept == nil {
 		r.consultSurvivor()
 	} else if err := r.concludeKeeping(); err != nil {

@@ -292,8 +292,8 @@ func TestRebuildCorruption(t *testing.T) {
 			cl.copied(orders, 1, 0, 30, lin)
 			c.damage(cl, bad)
 			st, rep := cl.mustRebuild()
-			end := tiers.Offset(40)
-			if c.row { // the row proves that these offsets were assigned
+			end, assigned := tiers.Offset(40), c.row || name == "records replaced, no row"
+			if assigned { // the row or the metadata object proves it
 				end = 60
 			}
 			if rep.Partitions[0].LogEnd != end || rep.Partitions[0].Records() != 40 || rep.Partitions[1].LogEnd != 30 || rep.Whole() {
@@ -302,11 +302,12 @@ func TestRebuildCorruption(t *testing.T) {
 			if p := rep.Partitions[0].Problems; len(p) != 1 || !strings.Contains(p[0].What, c.want) {
 				t.Fatalf("%+v", p)
 			}
-			if c.row && len(rep.Partitions[0].Gaps) != 1 {
+			if assigned && len(rep.Partitions[0].Gaps) != 1 {
 				t.Errorf("gaps %+v", rep.Partitions[0].Gaps)
 			}
-			if kept := slices.ContainsFunc(st.Segments, func(s tiers.RemoteSegment) bool { return s.ID == bad.ID && s.State == tiers.CopyFinished }); kept != c.row {
-				t.Errorf("the bad segment has a row: %v, want %v", kept, c.row)
+			isBad := func(s tiers.RemoteSegment) bool { return s.ID == bad.ID && s.State == tiers.CopyFinished }
+			if kept := slices.ContainsFunc(st.Segments, isBad); kept != assigned {
+				t.Errorf("the bad segment has a row: %v, want %v", kept, assigned)
 			}
 		})
 	}

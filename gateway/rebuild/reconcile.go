@@ -2,6 +2,7 @@ package rebuild
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -16,7 +17,7 @@ import (
 )
 
 // reconcile converts the findings to the state that is loaded.
-func (r *run) reconcile(finds []*topicFinds) {
+func (r *run) reconcile(ctx context.Context, finds []*topicFinds) error {
 	segments := r.state.Segments
 	total := 0
 	for _, f := range finds {
@@ -42,11 +43,14 @@ func (r *run) reconcile(finds []*topicFinds) {
 	}
 	slices.SortFunc(r.state.Topics, func(a, b control.Topic) int { return cmp.Compare(a.Name, b.Name) })
 	for i := range r.state.Topics {
-		r.reconcileTopic(&r.state.Topics[i], byTopic[r.state.Topics[i].ID])
+		if err := r.reconcileTopic(ctx, &r.state.Topics[i], byTopic[r.state.Topics[i].ID]); err != nil {
+			return err
+		}
 	}
 	for i := range r.state.Groups { // groups become empty now, which starts their offset retention period
 		r.state.Groups[i].Since = control.Instant(r.opts.Now())
 	}
+	return nil
 }
 
 func (r *run) topic(id tiers.TopicID) *control.Topic {
@@ -114,7 +118,7 @@ func (r *run) freeName(name string, id tiers.TopicID) string {
 	return fmt.Sprintf("%.200s-%s", name, id.Hex()[:8])
 }
 
-func (r *run) reconcileTopic(t *control.Topic, f *topicFinds) {
+func (r *run) reconcileTopic(ctx context.Context, t *control.Topic, f *topicFinds) error {
 	found := make(map[int32][]*finding)
 	if f != nil {
 		for _, s := range f.segments {
@@ -125,12 +129,15 @@ func (r *run) reconcileTopic(t *control.Topic, f *topicFinds) {
 	r.grow(t, found)
 	before := len(r.state.Segments)
 	for i := range t.Partitions {
-		r.recoverPartition(t, &t.Partitions[i], found[int32(i)])
+		if err := r.recoverPartition(ctx, t, &t.Partitions[i], found[int32(i)]); err != nil {
+			return err
+		}
 	}
 	r.keepCopies(t, r.state.Segments[before:])
 	if f != nil {
 		f.segments = nil // frees the findings
 	}
+	return nil
 }
 
 // keepCopies re-enables remote storage on a topic whose remote data was being deleted, because

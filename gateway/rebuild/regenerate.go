@@ -25,33 +25,34 @@ import (
 )
 
 func (r *run) regenerateMetadata(ctx context.Context, finds []*topicFinds) error {
-	r.metadata = map[string][]byte{}
+	r.metadata, r.parts = map[string][]byte{}, map[string]part{}
 	for _, found := range finds {
 		t := r.topic(found.id)
 		if t == nil {
 			continue
 		}
 		bare := slices.DeleteFunc(slices.Clone(found.segments), func(f *finding) bool {
-			i := int(f.segment.Partition.Index)
-			return f.bare == 0 || i >= len(t.Partitions) || f.segment.Gen != t.Partitions[i].Gen
+			return f.bare == 0 || !f.inHistoryOf(t)
 		})
 		// A segment needs its predecessor's producers, and a rewrite is smaller than its source.
-		slices.SortFunc(bare, func(a, b *finding) int {
-			return cmp.Or(cmp.Compare(a.segment.Base, b.segment.Base), cmp.Compare(b.bare, a.bare))
-		})
+		slices.SortFunc(bare, func(a, b *finding) int { return cmp.Or(byBase(a, b), cmp.Compare(b.bare, a.bare)) })
 		for _, f := range bare {
-			g := regeneration{run: r, topic: t, target: f}
-			for _, o := range found.segments {
-				if o != f && o.segment.Partition == f.segment.Partition && o.segment.Gen == f.segment.Gen && (o.valid || o.rowState == tiers.CopyFinished) {
-					g.others = append(g.others, o)
-				}
-			}
-			if err := g.regenerate(ctx); tiers.KindOf(err) != tiers.CorruptMessage && !errors.Is(err, remote.ErrNotFound) && !errors.Is(err, remote.ErrChecksum) && err != nil {
+			g := regeneration{run: r, topic: t, target: f, others: found.finishedBeside(f)}
+			if err := g.regenerate(ctx); err != nil && !isDamage(err) {
 				return err
 			}
 		}
+		if err := r.keepIntactBatches(ctx, t, found); err != nil {
+			return err
+		}
 	}
 	return nil
+}
+
+// isDamage reports whether an object is unusable, as opposed to unreachable.
+func isDamage(err error) bool {
+	return tiers.KindOf(err) == tiers.CorruptMessage || errors.Is(err, remote.ErrNotFound) ||
+		errors.Is(err, remote.ErrChecksum)
 }
 
 // regeneration restores the metadata of one segment.
@@ -59,6 +60,7 @@ type regeneration struct {
 	*run
 	topic   *control.Topic
 	target  *finding
+	damaged *finding                   // the segment of which target is a part, or nil
 	others  []*finding                 // the finished segments of the same log
 	batches map[tiers.Offset]batchSize // of target, by last offset
 	crcs    map[tiers.Offset]uint32    // likewise
@@ -82,7 +84,7 @@ func (g *regeneration) regenerate(ctx context.Context) error {
 		return err
 	}
 	seg.Size, g.batches, g.crcs = f.bare, map[tiers.Offset]batchSize{}, map[tiers.Offset]uint32{}
-	m, err := partition.ReplayRecords(ctx, g.bucket, seg, producers, func(h batch.Header) {
+	m, err := partition.ReplayRecords(ctx, g.records(), seg, producers, func(h batch.Header) {
 		g.batches[h.Last()], g.crcs[h.Last()] = batchSize{int64(h.Count), h.Size()}, h.CRC
 		if known := overlapping[logPosition{h.Next(), h.LeaderEpoch}]; known != nil {
 			*producers = *known
@@ -104,15 +106,26 @@ func (g *regeneration) regenerate(ctx context.Context) error {
 	if err != nil {
 		return tiers.E(tiers.CorruptMessage, "regenerate metadata", remote.MetaKey(seg), "%w", err)
 	}
+	if g.claimed && g.damaged != nil {
+		if err := g.storePart(ctx, m.Segment); err != nil {
+			return err
+		}
+	}
 	if g.claimed {
 		if err := g.put(ctx, remote.MetaKey(seg), encoded); err != nil {
 			return err
 		}
 	}
-	if g.reader != nil {
+	if !g.claimed {
 		g.metadata[remote.MetaKey(seg)] = encoded
 	}
-	g.report.Note("the metadata of segment [%d,%d) of %s-%d is regenerated from its records: %s", seg.Base, m.Segment.End, g.topic.Name, seg.Partition.Index, f.problem)
+	if g.damaged == nil {
+		g.report.Note("the metadata of segment [%d,%d) of %s-%d is regenerated from its records: %s",
+			seg.Base, m.Segment.End, g.topic.Name, seg.Partition.Index, f.problem)
+	} else {
+		g.report.Note("offsets [%d,%d) of %s-%d are restored from the intact batches of a damaged segment",
+			seg.Base, m.Segment.End, g.topic.Name, seg.Partition.Index)
+	}
 	if len(producers.Undecided()) > 0 {
 		g.report.Note("the transactions that are open at offset %d of %s-%d, from offset %d on, have lost their "+
 			"recorded outcomes: any whose marker is lost too is aborted, even if it was committed",
@@ -200,7 +213,7 @@ func (g *regeneration) place(ctx context.Context, seg *tiers.RemoteSegment) (ok 
 			seg.Epochs = plan.SegmentLineage(o.lineage, seg.Base, seg.End)
 		}
 	}
-	if ok, err := g.extends(ctx, *seg, sources); ok || err != nil {
+	if ok, err := g.extends(ctx, *seg, sources); ok || err != nil || g.damaged != nil { // a part replaces nothing
 		return ok, err
 	}
 	if len(sources) > 0 && g.topic.Configs[control.Rewritten] != "" {
@@ -237,7 +250,7 @@ func (g *regeneration) extends(ctx context.Context, seg tiers.RemoteSegment, sou
 	}
 	for _, o := range sources {
 		s, own, theirs := o.segment, maps.Clone(g.crcs), map[tiers.Offset]uint32{}
-		_, err := partition.ScanRecords(ctx, g.bucket, s, func(h batch.Header) { theirs[h.Last()] = h.CRC })
+		_, err := partition.ScanRecords(ctx, g.records(), s, func(h batch.Header) { theirs[h.Last()] = h.CRC })
 		unshared := func(last tiers.Offset, _ uint32) bool {
 			return last < max(s.Base, seg.Base) || last >= min(s.End, seg.End) ||
 				s.Epochs.EpochFor(last) != seg.Epochs.EpochFor(last)

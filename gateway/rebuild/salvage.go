@@ -2,6 +2,7 @@ package rebuild
 
 // A disk that is newer than the bucket may have evicted records which that bucket has only in its WAL. A replica reads
 // nothing from the WAL below the start of its local log, so a rebuild in place uploads those records as segments.
+// Any rebuild does so for the records of a lost segment whose WAL objects are released, but not deleted yet.
 
 import (
 	"context"
@@ -39,6 +40,38 @@ func (r *run) planSalvage(
 		r.salvages = append(r.salvages, salvage{part, id, gen, source})
 	}
 	return found
+}
+
+// planReleased returns the parts of the missing offsets that released WAL objects still have, and plans their upload.
+// Those objects have the records as they were produced, so they never supply a topic with erasures (CMP-K14),
+// or offsets that were given up.
+func (r *run) planReleased(
+	ctx context.Context, t *control.Topic, p *control.Partition, missing []seal.Range,
+) (found []seal.Range, _ error) {
+	missing = without(missing, []seal.Range{{End: p.Seal.Offset}})
+	if len(missing) == 0 || r.reader != nil || t.Configs[control.Rewritten] != "" {
+		return nil, nil
+	}
+	id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
+	givenUp, err := r.givenUp(id, p.Gen)
+	if err == nil && r.released == nil {
+		r.released, err = wal.FindReleased(ctx, r.bucket)
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, wanted := range without(missing, givenUp) {
+		runs, err := r.released.Runs(ctx, id, p.Gen, p.Seal, wanted)
+		if err != nil {
+			return nil, err
+		}
+		for _, run := range runs {
+			found = append(found, r.planSalvage(run.Source, id, p.Gen, []seal.Range{run.Range})...)
+			r.report.Note("offsets %v of %s-%d are restored from WAL objects that were about to be deleted",
+				run.Range, t.Name, p.Index)
+		}
+	}
+	return found, nil
 }
 
 // evictedBelow returns the offset below which a surviving disk may have evicted the records from the given offset on.

@@ -108,8 +108,8 @@ func (r *run) adoptSeals() {
 // reconcileSealed extends res, which describes the remote segments, with the WAL. It also returns
 // PartitionReport.Unconfirmed.
 func (r *run) reconcileSealed(
-	t *control.Topic, p *control.Partition, res *plan.Judgment,
-) (_ *SealReport, unconfirmed []Gap) {
+	ctx context.Context, t *control.Topic, p *control.Partition, res *plan.Judgment,
+) (_ *SealReport, unconfirmed []Gap, _ error) {
 	id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
 	index, _ := remoteindex.New(id, p.Gen, res.Kept) // the rows were validated
 	b := seal.Tiers{State: p.Seal, Start: p.LogStart, WAL: seal.Range{From: p.Seal.Offset, End: p.Seal.Offset}, Remote: index}
@@ -153,6 +153,14 @@ func (r *run) reconcileSealed(
 		}
 	}
 	missing := b.Missing(b.WALStart())
+	released, err := r.planReleased(ctx, t, p, missing)
+	if err != nil {
+		return nil, nil, err
+	}
+	missing = without(missing, released)
+	for _, offsets := range released {
+		res.AddReleased(plan.Range(offsets))
+	}
 	resume, err := b.Plan(tiers.NoOffset, false)
 	switch {
 	case r.opts.InPlace && p.Seal.Phase == seal.Phase1:
@@ -164,7 +172,7 @@ func (r *run) reconcileSealed(
 		missing = nil // the disk has what is not uploaded yet
 	case r.opts.AcceptLoss:
 		p.Seal.Lost = slices.Concat(p.Seal.Lost, missing)
-	case err != nil && !r.opts.InPlace:
+	case err != nil && !r.opts.InPlace && (len(released) == 0 || len(missing) > 0):
 		r.report.Note("%s-%d stays offline because %v: restore the lost disk, or accept the loss of its gaps with "+
 			"`strandline topic reopen %s/%d --accept-loss`", t.Name, p.Index, err, t.Name, p.Index)
 	}
@@ -177,7 +185,7 @@ func (r *run) reconcileSealed(
 	if resume.Action == seal.Rebuild {
 		rep.Anchor, rep.AnchorEpoch = remote.SegmentKey(resume.Anchor), res.Lineage.EpochFor(b.WALStart()-1)
 	}
-	return rep, unconfirmed
+	return rep, unconfirmed, nil
 }
 
 // saveWAL writes the recovered index to the bucket, from where the next start loads it.

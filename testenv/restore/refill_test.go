@@ -74,7 +74,7 @@ func TestRecoverFillsAGapThatAnEarlierRecoveryHasLeft(t *testing.T) {
 	want := s.contents("t")
 	s.Shutdown()
 	s.FS = mem.New()
-	must(t, s.Bucket.Delete(t.Context(), lost...))
+	must(t, s.Bucket.Delete(t.Context(), slices.Concat(lost, s.Bucket.Keys("wal/data/"))...))
 	if plan := s.recoverWith(nil, false); plan.Whole() {
 		t.Fatalf("the plan is %+v", plan)
 	}
@@ -401,7 +401,9 @@ func TestRecoverCompletesTheCommitLogFromTheBackup(t *testing.T) {
 	s.wantContents("t", want)
 }
 
-func TestRecoverAdvisesARepairIfTheBackupsSegmentHasAnAcceptedLoss(t *testing.T) {
+// loseAnAcceptedLoss gives up offsets 2 and 3, and then loses every segment. The backup has all records, and so have
+// the WAL objects, which are released.
+func loseAnAcceptedLoss(t *testing.T) (_ *site, backup *memory.Bucket, kept []string) {
 	s := inWAL(t, 3)
 	s.leaveOnlySegments()
 	all, target, key := s.contents("t"), s.backUp(), s.segmentKey(".log")
@@ -416,12 +418,30 @@ func TestRecoverAdvisesARepairIfTheBackupsSegmentHasAnAcceptedLoss(t *testing.T)
 	})
 	s.Shutdown()
 	must(t, s.Bucket.Delete(t.Context(), s.Bucket.Keys(remote.TopicsPrefix)...))
+	return s, target, slices.Delete(all, 2, 4)
+}
+
+func TestReleasedWALObjectsDoNotUndoAnAcceptedLoss(t *testing.T) {
+	s, _, kept := loseAnAcceptedLoss(t)
+	if plan := s.recoverWith(nil, false); fmt.Sprint(plan.Lost) != "[t/0, offsets [2,4)]" {
+		t.Errorf("the plan is %+v", plan)
+	}
+	s.open(forever, s.FS, s.Bucket)
+	await.True(t, "the end of the recovery's check", func() bool {
+		return s.Admin().Reopen(t.Context(), "t", 0, true) == nil
+	})
+	s.wantContents("t", kept)
+}
+
+func TestRecoverAdvisesARepairIfTheBackupsSegmentHasAnAcceptedLoss(t *testing.T) {
+	s, target, kept := loseAnAcceptedLoss(t)
+	must(t, s.Bucket.Delete(t.Context(), s.Bucket.Keys("wal/data/")...))
 	if plan := s.recoverWith(target, false); !strings.Contains(fmt.Sprint(plan.Notes), "'s3://backup/main' --repair") {
 		t.Errorf("the plan is %+v", plan)
 	}
 	s.open(forever, s.FS, s.Bucket)
 	must(t, s.repairAll(target))
-	s.wantContents("t", slices.Delete(all, 2, 4))
+	s.wantContents("t", kept)
 }
 
 func TestRecoverCopiesBeforeItAdvisesAcceptingLostCommits(t *testing.T) {

@@ -196,20 +196,7 @@ func TestDiscardedCommitExposesNoRecordAtTheEndOfTheBucket(t *testing.T) {
 func TestRestoredCommitOutweighsAnUploadedAbort(t *testing.T) {
 	for _, rolls := range []bool{false, true} {
 		directed(t, func(w *world, a, b, _ *machine) {
-			p, pr := w.beginAtOffset1(true, a, b)
-			a.rollOwn() // so that its later upload does not replace b's
-			w.produce(p, "v2")
-			if rolls {
-				b.rollOwn()
-			}
-			w.stopNodes(b)
-			w.endAt(p, pr, true, 3)
-			w.failOverAndAbort(p, b, a)
-			w.uploadAll(p, 4)
-			w.failOver(p, a, b)
-			w.produce(p, "v4")
-			w.uploadAll(p, 5)
-			a.evictAll(p)
+			w.restoreACommit(a, b, rolls)
 			w.wantCommitted(0, 1, 2, 4)
 			w.wantRestored(0, 1, 2, 4)
 		})

@@ -127,12 +127,14 @@ func TestGapAbortsMoreTransactionsThanItHasOffsets(t *testing.T) {
 }
 
 // restoreACommit leaves a leading, without local records. It has committed offset 1 at offset 3. b has aborted that
-// transaction there, and has recorded this in its upload of [0,3).
-func (w *world) restoreACommit(a, b *machine) *partition {
+// transaction there, and has recorded this in its upload of [0,3) if it rolls, and otherwise of [0,4).
+func (w *world) restoreACommit(a, b *machine, rolls bool) *partition {
 	p, pr := w.beginAtOffset1(true, a, b)
 	a.rollOwn() // so that its later upload does not replace b's
 	w.produce(p, "v2")
-	b.rollOwn()
+	if rolls {
+		b.rollOwn()
+	}
 	w.stopNodes(b)
 	w.endAt(p, pr, true, 3)
 	w.failOverAndAbort(p, b, a)
@@ -146,7 +148,7 @@ func (w *world) restoreACommit(a, b *machine) *partition {
 
 func TestRestoredCommitOutweighsAnAbortWithoutAnEpoch(t *testing.T) {
 	directed(t, func(w *world, a, b, _ *machine) {
-		p := w.restoreACommit(a, b)
+		p := w.restoreACommit(a, b, true)
 		w.forgetMarkerEpochs(p)
 		w.startNodes(a)
 		w.awaitLeader(p)
@@ -158,7 +160,7 @@ func TestRestoredCommitOutweighsAnAbortWithoutAnEpoch(t *testing.T) {
 // Compaction would remove the records that a read reports as aborted.
 func TestUnreadableCommitIsNoAbort(t *testing.T) {
 	directed(t, func(w *world, a, b, _ *machine) {
-		p := w.restoreACommit(a, b)
+		p := w.restoreACommit(a, b, true)
 		w.stopNodes(a)
 		key := remote.SegmentKey(w.rowEndingAt(p, 5))
 		w.must(w.bucket.FlipBit(key, 0))
@@ -184,7 +186,7 @@ func (w *world) wantAfterDeletion(m *machine, p *partition, want ...int64) {
 }
 
 func TestTrashKeepsARestoredCommit(t *testing.T) {
-	directed(t, func(w *world, a, b, _ *machine) { w.wantAfterDeletion(a, w.restoreACommit(a, b), 0, 1, 2, 4) })
+	directed(t, func(w *world, a, b, _ *machine) { w.wantAfterDeletion(a, w.restoreACommit(a, b, true), 0, 1, 2, 4) })
 }
 
 func TestTrashIgnoresADiscardedCommit(t *testing.T) {

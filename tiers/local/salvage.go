@@ -16,6 +16,20 @@ import (
 // offset order, it calls valid for each intact batch, whose bytes last until the call returns, and
 // lost for each run of corrupt bytes. The range is empty if those bytes cost no offsets.
 func Salvage(r io.ReaderAt, size int64, offsets Range, valid func(batch.Header, []byte) error, lost func(Range) error) error {
+	return salvage(r, size, offsets, func(h batch.Header, b []byte, _ int64) error { return valid(h, b) }, lost)
+}
+
+// SalvageAt is Salvage for a caller that needs only the position of each intact batch.
+func SalvageAt(r io.ReaderAt, size int64, offsets Range, valid func(h batch.Header, pos int64)) error {
+	return salvage(r, size, offsets, func(h batch.Header, _ []byte, pos int64) error {
+		valid(h, pos)
+		return nil
+	}, func(Range) error { return nil })
+}
+
+func salvage(
+	r io.ReaderAt, size int64, offsets Range, valid func(batch.Header, []byte, int64) error, lost func(Range) error,
+) error {
 	w := newWalker(r, size, offsets.To, int(min(scanWindow, size)))
 	next := offsets.From
 	for pos := int64(0); pos < size; {
@@ -30,7 +44,8 @@ func Salvage(r io.ReaderAt, size int64, offsets Range, valid func(batch.Header, 
 			}
 			err = lost(Range{next, h.BaseOffset})
 		} else if err == nil {
-			pos, next, err = pos+h.Size(), h.Next(), valid(h, b)
+			err = valid(h, b, pos)
+			pos, next = pos+h.Size(), h.Next()
 		}
 		if err != nil {
 			return err

@@ -55,6 +55,7 @@ type Judgment struct {
 	takenOver []Found
 	emptied   bool         // the remote segments were deleted on request
 	walStart  tiers.Offset // or NoOffset
+	released  []Range      // see AddReleased
 	// lostTail has the rows that preserve the end of the log, although their objects are missing.
 	lostTail map[tiers.SegmentID]tiers.RemoteSegment
 	lostFrom tiers.Offset // where that tail begins
@@ -157,6 +158,10 @@ func (j *Judgment) SetWAL(wal Range, gaps []Range) {
 	j.walStart, j.LogEnd, j.Lineage, j.Gaps = wal.From, wal.End, j.evidence.Recorded, gaps
 }
 
+// AddReleased adds offsets of a sealed partition that no segment has, and that the caller restores from released
+// objects of the write-ahead log.
+func (j *Judgment) AddReleased(offsets Range) { j.released = append(j.released, offsets) }
+
 // Rulings yields the decision about each segment. Those that belong to the partition's history come in
 // the order of their base offsets.
 func (j *Judgment) Rulings() iter.Seq[Ruling] {
@@ -212,7 +217,7 @@ func (j *Judgment) rule(s Judged) Ruling {
 		r.Loss = true
 	case TakenOver, FillsGap, BeyondEnd, InWALGap, MissingDuplicate, MissingDiscarded:
 	}
-	if j.inWAL(s.Segment) {
+	if j.inWAL(s.Segment) || j.isRestored(s.Segment) {
 		r.Loss = false
 	}
 	return r
@@ -246,8 +251,8 @@ func (j *Judgment) refine(judged Judged, f *Found) Verdict {
 	return Missing
 }
 
-// uploadedAgain reports whether a later leader has replaced a segment whose end is unknown. Only an equal size shows
-// that the replacement is no shorter.
+// uploadedAgain reports whether a later leader has replaced a segment whose end is unknown. Two uploads of one log
+// with the same base and size have the same batches, and if the logs differ, the later one has discarded the other.
 func (j *Judgment) uploadedAgain(s tiers.RemoteSegment) bool {
 	return slices.ContainsFunc(j.Kept, func(k tiers.RemoteSegment) bool {
 		return k.Base == s.Base && k.Size == s.Size && k.CopierEpoch > s.CopierEpoch
@@ -256,6 +261,12 @@ func (j *Judgment) uploadedAgain(s tiers.RemoteSegment) bool {
 
 func (j *Judgment) inWAL(s tiers.RemoteSegment) bool {
 	return j.walStart != tiers.NoOffset && s.Base >= j.walStart
+}
+
+// isRestored reports whether released objects make up for a lost segment.
+func (j *Judgment) isRestored(s tiers.RemoteSegment) bool {
+	overlaps := func(r Range) bool { return r.From < max(s.End, s.Base+1) && s.Base < r.End } // its end can be unknown
+	return slices.ContainsFunc(j.released, overlaps) && !j.lacks(s.Base, s.End)
 }
 
 // lacks reports whether [from, end) overlaps a gap.

@@ -24,7 +24,7 @@ type Found struct {
 	HasRecords bool
 	// Corrupt means that both objects exist, but one is damaged. Only Judge uses it.
 	Corrupt bool
-	// Described is the segment according to its metadata object, if it has neither records nor a finished row.
+	// Described is the segment according to its metadata object, if it has neither usable records nor a finished row.
 	Described *tiers.RemoteSegment
 }
 

@@ -32,6 +32,8 @@ type Recovery struct {
 	missing    [][2]int64 // first and last numbers of the entries that the commit log lacks
 	unreadable map[*object]bool
 	suspect    sync.Map // the content, by *object, of objects whose checksum is wrong
+
+	keepsPruned bool // it is a span of Released
 }
 
 // Recover replays the commit log and checks that the WAL objects exist. Unless it is a dry run, the
@@ -90,9 +92,13 @@ func (r *Recovery) statUnlisted(ctx context.Context, b remote.Bucket, listed map
 
 // Verify reads every WAL object that is in use, so that Repair finds corrupt batches too.
 func (r *Recovery) Verify(ctx context.Context, b remote.Bucket) error {
+	return r.verify(ctx, b, r.index.objects)
+}
+
+func (r *Recovery) verify(ctx context.Context, b remote.Bucket, objects map[objectID]*object) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(parallelReads)
-	for id, o := range r.index.objects {
+	for id, o := range objects {
 		if o.refs == 0 || r.unreadable[o] {
 			continue
 		}
@@ -137,15 +143,23 @@ func replay(ctx context.Context, b remote.Bucket, names commitLogNames) (*Recove
 		}
 		r.Corrupt = append(r.Corrupt, corrupt)
 	}
-	commits := slices.DeleteFunc(slices.Clone(names.commits), func(c indexName) bool { return c.compare(r.index.position) <= 0 })
-	for chunk := range slices.Chunk(commits, 4*parallelReads) {
-		if err := r.replayCommits(ctx, b, chunk, names); err != nil {
-			return nil, err
-		}
+	if err := r.replayAfter(ctx, b, slices.Clone(names.commits), names); err != nil {
+		return nil, err
 	}
 	r.skipTo(names.head().seq)
 	r.index.generation, r.index.extended = names.head().generation, r.index.extended || names.numbered
 	return r, nil
+}
+
+// replayAfter applies those of the commits that follow the index. It modifies the slice.
+func (r *Recovery) replayAfter(ctx context.Context, b remote.Bucket, commits []indexName, names commitLogNames) error {
+	commits = slices.DeleteFunc(commits, func(c indexName) bool { return c.compare(r.index.position) <= 0 })
+	for chunk := range slices.Chunk(commits, 4*parallelReads) {
+		if err := r.replayCommits(ctx, b, chunk, names); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (r *Recovery) replayCommits(ctx context.Context, b remote.Bucket, commits []indexName, names commitLogNames) error {
@@ -174,6 +188,12 @@ func (r *Recovery) replayCommits(ctx context.Context, b remote.Bucket, commits [
 		return cmp.Or(cmp.Compare(a.seq, b.seq), cmp.Compare(b.generation, a.generation))
 	})
 	for _, e := range valid {
+		if r.keepsPruned {
+			if e.seq > r.index.seq+1 {
+				break
+			}
+			e.events = slices.DeleteFunc(e.events, func(ev event) bool { return ev.kind == eventPrune })
+		}
 		if e.seq > r.index.seq && !names.superseded(e.position) {
 			r.skipTo(e.seq - 1)
 			r.assumeCreated(e)

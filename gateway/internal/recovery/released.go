@@ -2,10 +2,12 @@ package recovery
 
 import (
 	"context"
+	"fmt"
 	"iter"
 	"slices"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/acceptedloss"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -32,7 +34,7 @@ func (s *Survey) hasReleased(ctx context.Context, b *surveyed) (found bool, _ er
 	if err != nil {
 		return false, err
 	}
-	missing := map[tiers.PartitionID][]seal.Range{}
+	missing, absent := map[tiers.PartitionID][]seal.Range{}, map[tiers.SegmentID]bool{}
 	err = control.ScanState(ctx, s.store, func(_ control.State, rows iter.Seq2[tiers.RemoteSegment, error]) error {
 		for row, err := range rows {
 			if err != nil {
@@ -44,14 +46,18 @@ func (s *Survey) hasReleased(ctx context.Context, b *surveyed) (found bool, _ er
 			if live && present[row.ID] {
 				delete(present, row.ID)
 			} else if live {
-				found = found || replaces
+				found, absent[row.ID] = found || replaces, true
 				missing[row.Partition] = extend(missing[row.Partition], seal.Range{From: row.Base, End: row.End})
 			}
 		}
 		return nil
 	})
-	if err != nil || found || len(missing) == 0 || len(present) == 0 {
+	if err != nil || found || len(missing) == 0 {
 		return found, err
+	}
+	inWAL, err := s.findReleased(ctx, b, absent)
+	if err != nil || inWAL != "" || len(present) == 0 {
+		return inWAL != "", err
 	}
 	err = b.eachSegment(ctx, func(name remote.SegmentName, _ string) {
 		begins := func(r seal.Range) bool { return r.From <= name.Base && name.Base < r.End }
@@ -59,4 +65,72 @@ func (s *Survey) hasReleased(ctx context.Context, b *surveyed) (found bool, _ er
 		found = found || unlisted && slices.ContainsFunc(missing[name.Partition], begins)
 	})
 	return found, err
+}
+
+// findReleased describes records of absent segments that only released WAL objects have, or returns "". A node would
+// delete those objects, and only a rebuild reads them.
+func (s *Survey) findReleased(ctx context.Context, b *surveyed, absent map[tiers.SegmentID]bool) (string, error) {
+	lacking, err := s.lackingBelowWAL(ctx, absent)
+	if err != nil || len(lacking) == 0 {
+		return "", err
+	}
+	released, err := wal.FindReleased(ctx, b)
+	if err != nil {
+		return "", unreachable(b.url, err)
+	}
+	partitions := partitionsOf(s.state)
+	for _, l := range lacking {
+		p := partitions[l.id]
+		runs, err := released.Runs(ctx, l.id, p.Gen, p.Seal, l.Range)
+		if err != nil {
+			return "", unreachable(b.url, err)
+		}
+		if len(runs) > 0 {
+			return fmt.Sprintf("it has released the WAL objects with offsets %v of %s/%d, whose segment is lost",
+				runs[0].Range, l.topic, l.id.Index), nil
+		}
+	}
+	return "", nil
+}
+
+type lackingRange struct {
+	seal.Range
+	topic string
+	id    tiers.PartitionID
+}
+
+// lackingBelowWAL returns the offsets that the WAL has released, and that neither a segment nor a single node's disk
+// has. It leaves out those that a rebuild would not restore from released objects.
+func (s *Survey) lackingBelowWAL(ctx context.Context, absent map[tiers.SegmentID]bool) (all []lackingRange, _ error) {
+	accepted, err := acceptedloss.Decode(lossDocument(s.state))
+	if err != nil {
+		return nil, err
+	}
+	partitions, served := partitionsOf(s.state), map[tiers.PartitionID][]seal.Range{}
+	err = s.eachRow(ctx, func(row tiers.RemoteSegment) {
+		if row.State == tiers.CopyFinished && row.Gen == partitions[row.Partition].Gen && !absent[row.ID] {
+			served[row.Partition] = extend(served[row.Partition], seal.Range{From: row.Base, End: row.End})
+		}
+	})
+	for _, t := range s.state.Topics {
+		for _, p := range t.Partitions {
+			if t.Deleted() || isRewritten(t.Configs) || !p.Seal.Sealed() {
+				continue
+			}
+			id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
+			pruned := seal.Range{From: max(p.LogStart, p.Seal.Offset), End: s.inWAL[id].From}
+			settled := slices.Concat(served[id], p.Seal.Lost)
+			for _, l := range accepted.Losses {
+				if l.Of(id, p.Gen) {
+					settled = append(settled, seal.Range{From: l.From, End: l.End})
+				}
+			}
+			for _, r := range without([]seal.Range{pruned}, settled) {
+				if s.Shared || !s.onDisk(id, r) {
+					all = append(all, lackingRange{r, t.Name, id})
+				}
+			}
+		}
+	}
+	return all, err
 }

@@ -38,6 +38,7 @@ type shortfall struct {
 func (s *Survey) findUnlisted(ctx context.Context, b *surveyed, current bool) (string, error) {
 	partitions, served := partitionsOf(s.state), map[tiers.PartitionID][]seal.Range{}
 	needed := map[tiers.SegmentID]bool{} // has every row
+	absent := map[tiers.SegmentID]bool{} // the needed object-first segments that the listing lacks
 	replaceable, err := s.replaceableRows(ctx, b)
 	if err != nil {
 		return "", err
@@ -46,6 +47,9 @@ func (s *Survey) findUnlisted(ctx context.Context, b *surveyed, current bool) (s
 		p := partitions[row.Partition]
 		live := row.State == tiers.CopyFinished && row.Gen == p.Gen && row.End > p.LogStart
 		needed[row.ID] = live
+		if live && p.Seal.Sealed() && row.End > p.Seal.Offset {
+			absent[row.ID] = true
+		}
 		if live && row.Size != tiers.StandInSize && !replaceable(row) {
 			served[row.Partition] = extend(served[row.Partition], seal.Range{From: row.Base, End: row.End})
 		}
@@ -61,6 +65,7 @@ func (s *Survey) findUnlisted(ctx context.Context, b *surveyed, current bool) (s
 	err = b.eachSegment(ctx, func(name remote.SegmentName, key string) {
 		if !name.Meta { // the records sort before their metadata object
 			bare[name.ID] = key
+			delete(absent, name.ID)
 			return
 		}
 		_, listed := needed[name.ID] // also while its upload or its deletion is under way
@@ -86,6 +91,9 @@ func (s *Survey) findUnlisted(ctx context.Context, b *surveyed, current bool) (s
 		if needed[id] && current && !s.marked { // a take-over has yet to replace such objects
 			return "it has the row of " + key + ", whose metadata object is lost", nil
 		}
+	}
+	if current && !s.marked && len(absent)+len(lacking) > 0 {
+		return s.findReleased(ctx, b, absent)
 	}
 	return "", nil
 }
