@@ -34,7 +34,8 @@
 // # Lost objects
 //
 // A missing or corrupt metadata object is regenerated from the segment's records. Such a segment
-// never replaces a more compacted one with the same offsets, so deleted keys do not reappear.
+// never replaces a more compacted one with the same offsets, so deleted keys do not reappear. If the
+// records are damaged too, their intact batches become new segments (damaged.go).
 //
 // A rebuild also restores the sequence numbers of idempotent producers. If retention or a trim
 // deletes a partition's last uploaded segment, they are kept under producers/ in the bucket for a

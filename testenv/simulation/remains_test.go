@@ -143,7 +143,8 @@ func TestIntactBatchesOfAnAbortedTransactionStayHidden(t *testing.T) {
 func endOfBatch(w *world, records []byte, at tiers.Offset) (end int64) {
 	for b, err := range batch.Split(records) {
 		w.must(err)
-		if end += b.Size(); b.BaseOffset == at {
+		end += b.Size()
+		if b.BaseOffset == at {
 			break
 		}
 	}

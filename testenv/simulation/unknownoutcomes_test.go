@@ -179,6 +179,23 @@ func TestUnreadableCommitIsNoAbort(t *testing.T) {
 	})
 }
 
+// The lag keeps the pass from reading the corrupt segment itself.
+func TestCompactionKeepsRecordsWhoseAbortIsInDoubt(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p := w.restoreACommit(a, b, true)
+		w.forgetMarkerEpochs(p)
+		key := remote.SegmentKey(w.rowEndingAt(p, 5))
+		w.must(w.bucket.FlipBit(key, 0))
+		w.startNodes(a)
+		w.awaitLeader(p)
+		w.must(a.configure(p, settings{"cleanup.policy": "compact", "min.compaction.lag.ms": "240000"}))
+		w.rejected(a.compact(p), "")
+		w.must(w.bucket.FlipBit(key, 0))
+		w.verifyDeeply(p)
+		w.wantCommitted(0, 1, 2, 4)
+	})
+}
+
 func (w *world) wantAfterDeletion(m *machine, p *partition, want ...int64) {
 	w.must(m.broker().DeleteTopic(w.ctx, p.id().Topic))
 	checked(m.admin().RestoreTopic(w.ctx, admin.NewRestore{Topic: "t", As: "back", AcceptLoss: true}))(w)

@@ -88,6 +88,9 @@
 //     (tiers/partition/onlycopies.go).
 //   - R26: A commit marker that an election has discarded exposes no record, and a discarded abort
 //     marker hides no committed one (markers.go, tiers/opentxn).
+//   - R27: A rebuild keeps the intact batches of a damaged segment, and the records that released WAL
+//     objects have of a lost one, unless that could undo an erasure or an accepted loss
+//     (gateway/rebuild/damaged.go and salvage.go).
 //
 // Retention stops at records that are only on disk, because any remote segments after them are
 // newer. It first checks only the oldest segment and the total size, so checking an idle partition
