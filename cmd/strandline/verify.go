@@ -234,6 +234,7 @@ func printVerified(w io.Writer, results []verifyResult) error {
 	case unreadable > 0:
 		return errors.New("some offsets are unreadable: restore their segments and verify again, " +
 			"as `strandline bucket copy BACKUP --repair` does with a backup that has them, " +
+			"or stop all nodes and run `strandline recover` if you have put their objects back, " +
 			"or accept their loss with `strandline topic reopen TOPIC/PARTITION --accept-loss`")
 	case failed > 0:
 		return fmt.Errorf("%d of %s could not be verified", failed, human.Count(len(results), "partition"))

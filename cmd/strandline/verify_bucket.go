@@ -51,7 +51,7 @@ func resultFor(results *[]verifyResult, l client.LostObjects) *verifyResult {
 }
 
 const trashRemedy = "the trash has lost objects: restore them with `strandline bucket copy BACKUP --repair`, or " +
-	"give them up with `strandline trash empty`"
+	"save the rest with `strandline topic restore TOPIC --accept-loss` and then run `strandline trash empty TOPIC`"
 
 // lostError returns the remedy for the most urgent loss, or nil.
 func lostError(lost []client.LostObjects) error {

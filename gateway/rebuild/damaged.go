@@ -1,8 +1,8 @@
 package rebuild
 
-// A segment that is damaged beyond regeneration loses its row, and a node repairs only what has one. Each run of its
-// intact batches therefore becomes a segment of its own, and only the offsets between them are a gap. The damaged
-// objects stay until the sweep.
+// A node repairs only the segments that have a row, and a rebuild gives none to a segment that is damaged beyond
+// regeneration. Each run of its intact batches therefore becomes a segment of its own, and only the offsets between
+// them are a gap. The damaged objects stay until the sweep.
 
 import (
 	"context"
@@ -54,6 +54,9 @@ func (r *run) keepIntactBatches(ctx context.Context, t *control.Topic, found *to
 	})
 	slices.SortFunc(damaged, byBase)
 	for _, f := range damaged {
+		if f.valid { // it is a part that an interrupted rebuild had left without metadata
+			continue
+		}
 		if err := r.split(ctx, t, found, f); err != nil && !isDamage(err) {
 			return err
 		}
@@ -63,67 +66,103 @@ func (r *run) keepIntactBatches(ctx context.Context, t *control.Topic, found *to
 
 // split adds the parts of f that have offsets which no other segment has.
 func (r *run) split(ctx context.Context, t *control.Topic, found *topicFinds, f *finding) error {
-	parts, endIsIntact, err := r.intactParts(ctx, f)
-	if err != nil {
+	left, err := r.readRemains(ctx, f)
+	if err != nil || len(left.parts) == 0 {
 		return err
 	}
-	for i, p := range parts {
+	// Without the epochs of the lost offsets, a part would let discarded records fill them.
+	lineage := f.lineage
+	if len(lineage) == 0 {
+		lineage = (&regeneration{run: r, topic: t, others: found.finishedBeside(f)}).lineage(left.whole)
+	}
+	var keptEnd tiers.Offset
+	for _, p := range left.parts {
 		seg := f.segment
-		seg.ID, seg.Base, seg.Size = partID(seg.ID, p.base), p.base, p.size
+		// With the generation of a rewrite, a part would replace its source, whose row may show the end of the log.
+		seg.ID, seg.Base, seg.Size, seg.Generation = partID(seg.ID, p.base), p.base, p.size, 0
 		seg.State, seg.MetaSize = 0, 0
 		r.parts[remote.SegmentKey(seg)] = p
 
-		target := &finding{segment: seg, hasLog: true, bare: p.size}
-		if at := slices.IndexFunc(found.segments, func(o *finding) bool { return o.segment.ID == seg.ID }); at >= 0 {
-			target = found.segments[at] // an earlier rebuild has stored it
-		} else {
-			g := regeneration{run: r, topic: t, target: target, damaged: f}
-			g.others = slices.DeleteFunc(found.finishedBeside(target), func(o *finding) bool { return o == f })
+		target := &finding{}
+		stored := slices.IndexFunc(found.segments, func(o *finding) bool { return o.segment.ID == seg.ID })
+		if stored >= 0 { // by an earlier rebuild
+			target = found.segments[stored]
+		}
+		if !target.valid && !target.row {
+			made := &finding{segment: seg, hasLog: true, bare: p.size}
+			g := regeneration{run: r, topic: t, target: made, sourceLineage: lineage}
+			g.others = slices.DeleteFunc(found.finishedBeside(made), func(o *finding) bool { return o == f })
 			if err := g.regenerate(ctx); err != nil && !isDamage(err) {
 				return err
 			}
-			if target.valid {
+			if !made.valid {
+				continue
+			}
+			*target = *made
+			if stored < 0 {
 				found.segments = append(found.segments, target)
 			}
 		}
-		if target.valid && f.rowState != tiers.CopyFinished && f.described == nil {
-			// The gaps show what is lost up to here, but nothing shows how many offsets its last bytes had.
-			f.keptEnd, f.corrupt = target.segment.End, i < len(parts)-1 || !endIsIntact
+		if target.valid {
+			keptEnd = target.segment.End
 		}
+	}
+	if keptEnd > 0 && !left.knownEnd {
+		// The gaps show what is lost, except for corrupt bytes at the end of the log, whose offsets are unknown.
+		follows := func(o *finding) bool { return o.segment.End > keptEnd }
+		complete := keptEnd == left.whole.End && left.intactEnd
+		f.keptEnd, f.corrupt = keptEnd, !complete && !slices.ContainsFunc(found.finishedBeside(f), follows)
 	}
 	return nil
 }
 
-// partID is the same in every rebuild, so that a repeated one finds what an interrupted one has stored.
+// partID is the same in every rebuild, so that a repeated one finds what an earlier one has stored.
 func partID(whole tiers.SegmentID, base tiers.Offset) tiers.SegmentID {
 	return tiers.SegmentID(uuid.NewSHA1(uuid.UUID(whole), binary.BigEndian.AppendUint64(nil, uint64(base))))
 }
 
-// intactParts reads the records object of f.
-func (r *run) intactParts(ctx context.Context, f *finding) (parts []part, endIsIntact bool, _ error) {
+// remains is what is left of a damaged segment.
+type remains struct {
+	parts []part
+	// whole is the segment according to its row or metadata if knownEnd is set, and otherwise to its intact batches.
+	whole     tiers.RemoteSegment
+	knownEnd  bool
+	intactEnd bool // the last part ends with the object
+}
+
+// readRemains reads the records object of f.
+func (r *run) readRemains(ctx context.Context, f *finding) (left remains, _ error) {
 	seg, key := f.segment, remote.SegmentKey(f.segment)
-	switch {
-	case f.described != nil:
+	if f.described != nil {
 		seg = *f.described
-	case f.rowState != tiers.CopyFinished:
-		seg.End, seg.Epochs = seg.Base+math.MaxInt32, nil
+	}
+	left.knownEnd = f.described != nil || f.rowState == tiers.CopyFinished
+	offsets := local.Range{From: seg.Base, To: seg.End}
+	if !left.knownEnd {
+		offsets.To, seg.Epochs = seg.Base+math.MaxInt32, nil
 	}
 	seg.Size = f.logSize
 	var end int64 // of the last part
-	err := local.SalvageAt(scanner.New(ctx, r.bucket, seg, nil), seg.Size, local.Range{From: seg.Base, To: seg.End},
-		func(h batch.Header, pos int64) {
-			if len(seg.Epochs) > 0 && h.LeaderEpoch != seg.Epochs.EpochFor(h.BaseOffset) { // no checksum covers it
-				return
-			}
-			if pos == 0 { // compaction may have removed the first offsets
-				parts = append(parts, part{source: key, base: seg.Base})
-			} else if pos != end {
-				parts = append(parts, part{source: key, base: h.BaseOffset, pos: pos})
-			}
-			parts[len(parts)-1].size += h.Size()
-			end = pos + h.Size()
-		})
-	return parts, end == seg.Size, err
+	err := local.SalvageAt(scanner.New(ctx, r.bucket, seg, nil), seg.Size, offsets, func(h batch.Header, pos int64) {
+		switch epoch := h.LeaderEpoch; { // no checksum covers it
+		case left.knownEnd && epoch != seg.Epochs.EpochFor(h.BaseOffset):
+			return
+		case left.knownEnd:
+		case epoch < max(0, seg.Epochs.Last()) || epoch > seg.CopierEpoch:
+			return
+		default:
+			seg.Epochs, seg.End = seg.Epochs.Assign(epoch, h.BaseOffset), h.Next()
+		}
+		if pos == 0 { // compaction may have removed the first offsets
+			left.parts = append(left.parts, part{source: key, base: seg.Base})
+		} else if pos != end {
+			left.parts = append(left.parts, part{source: key, base: h.BaseOffset, pos: pos})
+		}
+		left.parts[len(left.parts)-1].size += h.Size()
+		end = pos + h.Size()
+	})
+	left.whole, left.intactEnd = seg, end == seg.Size
+	return left, err
 }
 
 // storePart copies the records of a part to their own key.

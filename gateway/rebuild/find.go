@@ -26,7 +26,7 @@ type finding struct {
 	verified bool               // valid, and read from the bucket rather than regenerated
 	hasLog   bool               // the listing has the records object
 	logSize  int64              // its size there
-	corrupt  bool               // both objects exist, but one is corrupt
+	corrupt  bool               // both objects exist, but one is corrupt; with keptEnd, what follows that offset is
 	hasTxns  bool               // its producer snapshot has transactional producers
 	problem  string             // why the segment is not intact
 	lineage  tiers.Lineage      // of the log below its end, from the metadata object
@@ -188,8 +188,6 @@ func (f *finding) compare(p pair) {
 		f.problem = "the metadata object is missing"
 	case f.rowState == tiers.CopyFinished && p.log.Size != f.segment.Size:
 		f.problem = fmt.Sprintf("the records object has %d bytes instead of %d", p.log.Size, f.segment.Size)
-	case f.rowState == tiers.CopyFinished && p.meta.Size != f.segment.MetaSize:
-		f.problem = fmt.Sprintf("the metadata object has %d bytes instead of %d", p.meta.Size, f.segment.MetaSize)
 	default:
 		f.valid = true
 	}

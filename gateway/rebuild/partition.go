@@ -10,6 +10,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/trash"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/plan"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -100,12 +101,20 @@ func (r *run) evidence(t *control.Topic, p *control.Partition, found []*finding)
 		if f.corrupt && f.segment.Size == 0 { // only the listing shows it
 			e.Found[i].Segment.Size = f.bare
 		}
+		if s := f.segment; f.valid && s.Gen == p.Gen && isLoss(s) {
+			e.Losses = append(e.Losses, s)
+		}
 		if f.row {
 			e.Found[i].Row = f.rowState
 			e.Found[i].Abandoned = f.rowState == tiers.DeleteStarted && f.segment.MetaSize == 0
 		}
 	}
 	return e
+}
+
+// isLoss reports whether a segment is the empty batch of an accepted loss, and not what compaction has left.
+func isLoss(s tiers.RemoteSegment) bool {
+	return s.Generation == 0 && s.Size == batch.HeaderSize && s.MaxTimestamp < 0
 }
 
 // reportRuling counts a segment, or names it as a problem or an orphan.
@@ -143,7 +152,7 @@ func (r *run) reportRuling(rep *PartitionReport, f *finding, ruling plan.Ruling)
 	case plan.TakenOver:
 		r.takenOver = append(r.takenOver, s.ID)
 		r.report.orphan(remote.SegmentKey(s), s.Size, verdict)
-	case plan.FillsGap, plan.BeyondEnd, plan.InWALGap:
+	case plan.GivenUp, plan.FillsGap, plan.BeyondEnd, plan.InWALGap:
 		r.report.orphan(remote.SegmentKey(s), s.Size, verdict)
 	}
 }

@@ -60,11 +60,14 @@ type regeneration struct {
 	*run
 	topic   *control.Topic
 	target  *finding
-	damaged *finding                   // the segment of which target is a part, or nil
 	others  []*finding                 // the finished segments of the same log
 	batches map[tiers.Offset]batchSize // of target, by last offset
 	crcs    map[tiers.Offset]uint32    // likewise
+
+	sourceLineage tiers.Lineage // of the damaged segment, if target is a part of one
 }
+
+func (g *regeneration) isPart() bool { return g.sourceLineage != nil }
 
 type batchSize struct{ records, bytes int64 }
 
@@ -106,7 +109,7 @@ func (g *regeneration) regenerate(ctx context.Context) error {
 	if err != nil {
 		return tiers.E(tiers.CorruptMessage, "regenerate metadata", remote.MetaKey(seg), "%w", err)
 	}
-	if g.claimed && g.damaged != nil {
+	if g.claimed && g.isPart() {
 		if err := g.storePart(ctx, m.Segment); err != nil {
 			return err
 		}
@@ -119,7 +122,7 @@ func (g *regeneration) regenerate(ctx context.Context) error {
 	if !g.claimed {
 		g.metadata[remote.MetaKey(seg)] = encoded
 	}
-	if g.damaged == nil {
+	if !g.isPart() {
 		g.report.Note("the metadata of segment [%d,%d) of %s-%d is regenerated from its records: %s",
 			seg.Base, m.Segment.End, g.topic.Name, seg.Partition.Index, f.problem)
 	} else {
@@ -127,8 +130,8 @@ func (g *regeneration) regenerate(ctx context.Context) error {
 			seg.Base, m.Segment.End, g.topic.Name, seg.Partition.Index)
 	}
 	if len(producers.Undecided()) > 0 {
-		g.report.Note("the transactions that are open at offset %d of %s-%d, from offset %d on, have lost their "+
-			"recorded outcomes: any whose marker is lost too is aborted, even if it was committed",
+		g.report.Note("the transactions that are open at offset %d of %s-%d, from offset %d on, have no "+
+			"recorded outcomes: accepting the loss of a gap before its marker aborts one, even if it was committed",
 			m.Segment.End, g.topic.Name, seg.Partition.Index, producers.FirstUndecided(m.Segment.End))
 	}
 	m.Segment.State, m.Segment.MetaSize = tiers.CopyFinished, int64(len(encoded))
@@ -213,7 +216,10 @@ func (g *regeneration) place(ctx context.Context, seg *tiers.RemoteSegment) (ok 
 			seg.Epochs = plan.SegmentLineage(o.lineage, seg.Base, seg.End)
 		}
 	}
-	if ok, err := g.extends(ctx, *seg, sources); ok || err != nil || g.damaged != nil { // a part replaces nothing
+	if g.isPart() {
+		seg.Epochs = plan.SegmentLineage(g.sourceLineage, seg.Base, seg.End)
+	}
+	if ok, err := g.extends(ctx, *seg, sources); ok || err != nil || g.isPart() { // a part replaces nothing
 		return ok, err
 	}
 	if len(sources) > 0 && g.topic.Configs[control.Rewritten] != "" {
@@ -301,6 +307,9 @@ func (g *regeneration) compare(ctx context.Context, source *finding) (subset, sm
 // lineage returns the epochs of the log below the end of seg. It always begins at the log start,
 // because a rebuild treats the offsets below a lineage as deleted.
 func (g *regeneration) lineage(seg tiers.RemoteSegment) tiers.Lineage {
+	if g.isPart() {
+		return g.sourceLineage.TruncateEnd(seg.End)
+	}
 	rows, lineages := make([]tiers.RemoteSegment, len(g.others)), map[tiers.SegmentID]tiers.Lineage{}
 	for i, o := range g.others {
 		rows[i], lineages[o.segment.ID] = o.segment, o.lineage

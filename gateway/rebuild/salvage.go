@@ -109,7 +109,8 @@ func finishedUploads(st control.State) map[tiers.PartitionID][]tiers.RemoteSegme
 
 // storeSalvages uploads the salvaged records as segments.
 func (r *run) storeSalvages(ctx context.Context) error {
-	if r.kept == nil && len(r.salvages) > 0 { // a corrupt object must not stop the rebuild
+	live := func(s salvage) bool { return s.source == r.wal }
+	if r.kept == nil && slices.ContainsFunc(r.salvages, live) { // a corrupt object must not stop the rebuild
 		if err := r.wal.Verify(ctx, r.bucket); err != nil {
 			return err
 		}
@@ -179,8 +180,9 @@ func (r *run) storeSegment(ctx context.Context, s salvage, records []byte) (row 
 	if err != nil {
 		return row, err
 	}
-	// A gap may hide the markers. The leader aborts what neither WAL decides, once it gives up that gap.
+	// A gap may hide the markers. The leader aborts what no WAL decides, once it gives up that gap.
 	producers.Decide(s.source.Outcomes(s.id, s.gen, m.Segment.End))
+	producers.Decide(r.released.Outcomes(s.id, s.gen, p.Seal, m.Segment.End))
 	producers.Decide(r.wal.Outcomes(s.id, s.gen, m.Segment.End))
 	m.Cluster, m.TopicName, m.Producers = r.state.Cluster, t.Name, producers.Snapshot()
 	m.Lineage = p.Seal.Truth(p.LogStart, m.Segment.End).Lineage

@@ -16,6 +16,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
 // eachRecovery plays a test with each way to continue after the loss of all disks. recovered does so without
@@ -100,21 +101,136 @@ func TestRecoveryKeepsTheIntactBatchesOfASegmentWithoutMetadata(t *testing.T) {
 	}
 }
 
+// cutAt truncates a segment within the batch of a value.
+func (w *world) cutAt(row tiers.RemoteSegment, value string) {
+	content, _ := w.bucket.Bytes(remote.SegmentKey(row))
+	w.putObject(remote.SegmentKey(row), content[:bytes.Index(content, []byte(value))])
+}
+
+func (w *world) putObject(key string, content []byte) {
+	checked(w.bucket.Put(w.ctx, key, remote.BytesBody(content), remote.PutOptions{}))(w)
+}
+
+// putBackFrom stores the objects of an earlier state of the bucket again.
+func (w *world) putBackFrom(earlier *memory.Bucket, prefix string) {
+	for _, key := range earlier.Keys(prefix) {
+		content, _ := earlier.Bytes(key)
+		w.putObject(key, content)
+	}
+}
+
+// stopWithRows stops the nodes, whose last snapshot then lists every segment.
+func (w *world) stopWithRows() {
+	w.sleep(6 * time.Minute)
+	w.crashRunning()
+}
+
+func (w *world) wantGapsAfterRebuild(want string) {
+	w.equal(fmt.Sprint(w.rebuildEverything(gateway.RebuildDeps{}).Partitions[0].Gaps), want)
+}
+
 func TestRebuildKeepsTheIntactBatchesOfATruncatedSegment(t *testing.T) {
 	directed(t, func(w *world, a, _, _ *machine) {
 		p := w.createOn("t", settings{"strandline.merge": "never"}, a)
 		values := w.uploadInThrees(p)
-		key := remote.SegmentKey(w.rowEndingAt(p, 9))
-		content, _ := w.bucket.Bytes(key)
-		cut := remote.BytesBody(content[:bytes.Index(content, []byte(values[8]))])
-		checked(w.bucket.Put(w.ctx, key, cut, remote.PutOptions{}))(w)
+		w.cutAt(w.rowEndingAt(p, 9), values[8])
 		for range 2 { // the second finds what the first has stored
 			w.crashRunning()
-			report := w.rebuildEverything(gateway.RebuildDeps{})
-			w.equal(fmt.Sprint(report.Partitions[0].Gaps), "[{8 9}]")
+			w.wantGapsAfterRebuild("[{8 9}]")
 			w.equal(len(w.bucket.Keys("topics/")), 8)
 		}
 		w.acceptLossOf(p, values, 8)
+	})
+}
+
+func TestTruncatedMergedSegmentKeepsItsOffsets(t *testing.T) {
+	directed(t, func(w *world, a, _, _ *machine) {
+		p := w.createOn("t", settings{}, a)
+		values := w.uploadInThrees(p)
+		w.equal(checked(w.admin().Merge(w.ctx, "t", 0))(w).SegmentsWritten, 1)
+		w.stopWithRows()
+		w.cutAt(w.rowEndingAt(p, 9), values[8])
+		w.wantGapsAfterRebuild("[{8 9}]")
+		w.equal(w.awaitLeader(p).View().LogEnd, 9)
+		w.acceptLossOf(p, values, 8)
+	})
+}
+
+func TestRebuildFinishesAPartWithoutMetadata(t *testing.T) {
+	directed(t, func(w *world, a, _, _ *machine) {
+		p := w.createOn("t", settings{"strandline.merge": "never"}, a)
+		values := w.uploadInThrees(p)
+		w.stopWithRows()
+		w.cutAt(w.rowEndingAt(p, 6), values[5])
+		before := w.bucket.Clone()
+		w.wantGapsAfterRebuild("[{5 6}]")
+		w.crashRunning()
+		part := remote.SegmentKey(w.rowEndingAt(p, 5)) // a kill has left only this object
+		content, _ := w.bucket.Bytes(part)
+		w.bucket = before
+		w.putObject(part, content)
+		w.wantGapsAfterRebuild("[{5 6}]")
+		w.acceptLossOf(p, values, 5)
+	})
+}
+
+// Only the row of the damaged segment shows that the other one's record at offset 1 is discarded.
+func TestDiscardedRecordFillsNoGapBetweenIntactBatches(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p, _ := w.uploadHalfDiscardedSegment(a, b)
+		w.stopWithRows()
+		w.corruptObject("topics/", "new 0")
+		w.must(w.bucket.Delete(w.ctx, remote.MetaKey(w.rowEndingAt(p, 4))))
+		w.wantGapsAfterRebuild("[{1 2}]")
+		w.acceptLossOf(p, []string{"kept", "new 0", "new 1", "new 2"}, 1)
+	})
+}
+
+func TestLaterRebuildsRespectAnAcceptedLoss(t *testing.T) {
+	for _, name := range []string{"truncated", "without metadata", "put back"} {
+		t.Run(name, func(t *testing.T) {
+			directed(t, func(w *world, a, _, _ *machine) {
+				p := w.createOn("t", settings{"strandline.merge": "never"}, a)
+				values := w.uploadInThrees(p)
+				w.crashRunning()
+				row, intact := w.rowEndingAt(p, 6), w.bucket.Clone()
+				w.cutAt(row, values[5])
+				if name == "without metadata" {
+					w.must(w.bucket.Delete(w.ctx, remote.MetaKey(row)))
+				}
+				w.wantGapsAfterRebuild("[{5 6}]")
+				w.acceptLossOf(p, values, 5)
+				w.crashRunning()
+				if name == "put back" {
+					w.putBackFrom(intact, "topics/")
+				}
+				report := w.rebuildEverything(gateway.RebuildDeps{})
+				w.require(report.Whole(), "%q", report.Faults())
+				w.acceptLossOf(p, values, 5)
+			})
+		})
+	}
+}
+
+// Only the original shows that the transaction at offset 1 is committed.
+func TestRebuildKeepsOriginalMetadataThatWasPutBack(t *testing.T) {
+	directed(t, func(w *world, a, _, _ *machine) {
+		p, pr := w.beginAtOffset1(true, a)
+		a.rollOwn()
+		w.endAt(p, pr, true, 2)
+		w.uploadAll(p, 3)
+		w.crashRunning()
+		key := remote.MetaKey(w.rowEndingAt(p, 2))
+		original, _ := w.bucket.Bytes(key)
+		w.must(w.bucket.Delete(w.ctx, key))
+		w.wantGapsAfterRebuild("[]")
+		w.crashRunning()
+		w.putObject(key, original)
+		w.wantGapsAfterRebuild("[]")
+		stored, _ := w.bucket.Bytes(key)
+		w.require(bytes.Equal(stored, original), "the original was overwritten")
+		w.awaitLeader(p)
+		w.wantCommitted(0, 1)
 	})
 }
 
@@ -156,6 +272,7 @@ func endOfBatch(w *world, records []byte, at tiers.Offset) (end int64) {
 func (w *world) loseReleased(p *partition, ends ...tiers.Offset) {
 	w.await("the release", func() bool { v := w.awaitLeader(p).View(); return v.WAL.Start == v.LogEnd })
 	w.sleep(2 * time.Second) // for the commit log
+	w.crashRunning()
 	for _, end := range ends {
 		w.loseSegment(w.rowEndingAt(p, end))
 	}
@@ -175,6 +292,40 @@ func TestRecoveryRestoresALostSegmentFromReleasedWALObjects(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRecoveryCompletesATruncatedSegmentFromReleasedWALObjects(t *testing.T) {
+	eachRecovery(t, func(w *world, a *machine, recovered func() string) {
+		p := w.createOn("t", settings{"diskless.enable": "true"}, a)
+		values := w.uploadInThrees(p)
+		w.loseReleased(p)
+		w.cutAt(w.rowEndingAt(p, 6), values[4])
+		w.equal(recovered(), "")
+		w.passStatus(func(string) bool { return false })
+		w.wantValues(p, values...)
+	})
+}
+
+// The WAL supplies offset 2, and the segment with the marker at offset 3 has never seen the transaction at offset 1.
+func TestAbortOutlastsTheFillingOfAGapBeforeItsMarker(t *testing.T) {
+	directed(t, func(w *world, a, _, _ *machine) {
+		p, pr := w.createOn("t", settings{"diskless.enable": "true"}, a), w.patientProducer()
+		w.produce(p, "v0")
+		pr.begin(false, p)
+		w.produce(p, "corrupt value")
+		w.endAt(p, pr, false, 3)
+		w.produce(p, "v4")
+		a.upload(p)
+		w.loseReleased(p)
+		w.corruptObject("topics/", "corrupt value")
+		w.must(w.bucket.Delete(w.ctx, remote.MetaKey(w.rowEndingAt(p, 5))))
+		w.wantGapsAfterRebuild("[]")
+		w.passStatus(func(string) bool { return false })
+		w.wantCommitted(0, 2, 4)
+		w.wantRestored(0, 2, 4)
+		checked(w.admin().Merge(w.ctx, "t", 0))(w)
+		w.wantCommitted(0, 2, 4)
+	})
 }
 
 func TestCorruptReleasedWALObjectCostsOnlyItsRecords(t *testing.T) {
@@ -225,10 +376,9 @@ func TestReleasedWALObjectsDoNotUndoAnErasure(t *testing.T) {
 			})
 		})
 		w.loseReleased(p)
-		w.crashRunning()
 		w.require(len(w.bucket.Keys("wal/data/")) > 0, "the WAL objects are deleted")
 		w.removeObjects("topics/")
-		w.equal(fmt.Sprint(w.rebuildEverything(gateway.RebuildDeps{}).Partitions[0].Gaps), "[{0 3}]")
+		w.wantGapsAfterRebuild("[{0 3}]")
 	})
 }
 

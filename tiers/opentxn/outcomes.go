@@ -23,7 +23,38 @@ type Named struct {
 
 // Aborts returns what those aborts show in this log about the transactions that begin below end. One whose marker is
 // discarded ends before the discarded offsets, and has no LastStable.
-func (l Log) Aborts(ctx context.Context, n Named, end tiers.Offset) (out []local.AbortedTxn, _ error) {
+//
+// If a recovery has made the snapshot, it lacks outcomes, and the index of the segment with the marker may lack the
+// abort too, because a gap lay between them. The segment that has filled that gap then has the only record of it.
+func (l Log) Aborts(ctx context.Context, n Named, end tiers.Offset) ([]local.AbortedTxn, error) {
+	out, err := l.named(ctx, n, end)
+	if err != nil {
+		return nil, err
+	}
+	for before := min(end, n.Served); n.Served == n.Segment.End && local.HasUndecided(n.Snapshot, before); {
+		next, ok := l.Find(n.Served)
+		if !ok {
+			break
+		}
+		meta, err := l.Meta(ctx, next.Segment)
+		if fault.InObject(err) { // the lookup of its index deals with that
+			break
+		}
+		if err != nil {
+			return nil, err
+		}
+		n = Named{Segment: meta.Segment, Served: next.End, Snapshot: meta.Producers}
+		later, err := l.named(ctx, n, before)
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, later...)
+	}
+	return out, nil
+}
+
+// named is Aborts for one segment alone.
+func (l Log) named(ctx context.Context, n Named, end tiers.Offset) (out []local.AbortedTxn, _ error) {
 	var producers *local.Producers
 	var outcomes []local.Outcome
 	later := local.AbortedLater(n.Snapshot)

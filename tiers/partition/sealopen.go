@@ -35,7 +35,8 @@ func (s *state) openSealed(o opening) error {
 	}
 	s.wal.log.Detach()
 	if _, missing := errors.AsType[*seal.MissingError](err); missing {
-		err = fmt.Errorf("%w or on this disk: restore the disk or the objects, or skip only these offsets with `strandline topic reopen TOPIC --accept-loss`", err)
+		err = fmt.Errorf("%w or on this disk: restore the disk, or restore the objects and run `strandline recover` with "+
+			"the nodes stopped, or skip only these offsets with `strandline topic reopen TOPIC --accept-loss`", err)
 	}
 	return tiers.E(cmp.Or(tiers.KindOf(err), tiers.StorageFailed), "open", s.place, "%w", err)
 }

@@ -17,6 +17,8 @@ type Evidence struct {
 	LogStart  tiers.Offset     // log start in the metadata
 	Found     []Found
 	Recorded  tiers.Lineage // the lineage of a sealed partition, and nil for a classic one
+	// Losses has the complete segments of Found that stand for an accepted loss.
+	Losses []tiers.RemoteSegment
 
 	// SnapshotEpoch is the partition's leader epoch in the snapshot that supplied the rows.
 	SnapshotEpoch tiers.LeaderEpoch
@@ -53,6 +55,7 @@ type Judgment struct {
 	evidence  Evidence
 	segments  *assessment
 	takenOver []Found
+	givenUp   []Found
 	emptied   bool         // the remote segments were deleted on request
 	walStart  tiers.Offset // or NoOffset
 	released  []Range      // see AddReleased
@@ -87,8 +90,9 @@ func Judge(e Evidence) *Judgment {
 	if e.Recorded == nil && !e.InPlace { // the disk may be the discarded one, to which the operator is returning
 		facts.Found, discarded = takenOver(facts, e.SnapshotEpoch)
 	}
-	j := newJudgment(e, assess(facts))
-	j.takenOver = discarded
+	segments, givenUp := withoutGivenUp(facts, e.Losses)
+	j := newJudgment(e, segments)
+	j.takenOver, j.givenUp = discarded, givenUp
 	switch {
 	case e.Recorded != nil: // the seal decides when a replica opens
 	case e.InPlace:
@@ -171,6 +175,11 @@ func (j *Judgment) Rulings() iter.Seq[Ruling] {
 				return
 			}
 		}
+		for _, s := range j.givenUp {
+			if !yield(Ruling{Judged: Judged{s.Segment, GivenUp}}) {
+				return
+			}
+		}
 		for _, s := range j.segments.Judged {
 			if !yield(j.rule(s)) {
 				return
@@ -209,13 +218,13 @@ func (j *Judgment) rule(s Judged) Ruling {
 		// An unfinished upload guaranteed nothing. One without a row may have finished after the snapshot
 		// if both of its objects exist, or the metadata object, which is written last.
 		finished := !listed && (f.Corrupt || s.Segment.Base >= j.LogEnd && (!f.HasRecords || e.Unlisted))
-		r.Loss = r.Verdict == Incomplete && finished && !j.uploadedAgain(s.Segment)
+		r.Loss = r.Verdict == Incomplete && finished && !j.isReplaced(f)
 	case Missing, Elsewhere, Invalid, Stranded:
 		if row, ok := j.lostTail[s.Segment.ID]; ok && (!e.AcceptLoss || e.InPlace) {
 			r.Row = row
 		}
 		r.Loss = true
-	case TakenOver, FillsGap, BeyondEnd, InWALGap, MissingDuplicate, MissingDiscarded:
+	case TakenOver, GivenUp, FillsGap, BeyondEnd, InWALGap, MissingDuplicate, MissingDiscarded:
 	}
 	if j.inWAL(s.Segment) || j.isRestored(s.Segment) {
 		r.Loss = false
@@ -251,9 +260,14 @@ func (j *Judgment) refine(judged Judged, f *Found) Verdict {
 	return Missing
 }
 
-// uploadedAgain reports whether a later leader has replaced a segment whose end is unknown. Two uploads of one log
-// with the same base and size have the same batches, and if the logs differ, the later one has discarded the other.
-func (j *Judgment) uploadedAgain(s tiers.RemoteSegment) bool {
+// isReplaced reports whether other segments have all offsets of an incomplete one.
+func (j *Judgment) isReplaced(f *Found) bool {
+	if s := f.Described; s != nil {
+		return s.End <= j.LogEnd && !j.lacks(s.Base, s.End)
+	}
+	// Its end is unknown. Two uploads of one log with the same base and size have the same batches, and if the logs
+	// differ, the later leader has discarded the other.
+	s := f.Segment
 	return slices.ContainsFunc(j.Kept, func(k tiers.RemoteSegment) bool {
 		return k.Base == s.Base && k.Size == s.Size && k.CopierEpoch > s.CopierEpoch
 	})

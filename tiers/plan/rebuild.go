@@ -79,6 +79,7 @@ const (
 	InWALGap         // has offsets that the write-ahead log has lost, and stays
 	MissingDuplicate // missing, but other segments have its records
 	MissingDiscarded // missing, but a later leader had discarded the records that no other segment has
+	GivenUp          // has offsets whose loss was accepted, and other segments have the rest
 )
 
 // String returns the name of the verdict in reports.
@@ -89,7 +90,7 @@ func (v Verdict) String() string {
 		"predates a purge of its partition", "contradicts the log in the metadata, as after a take-over",
 		"was being deleted, but has offsets of a gap", "an abandoned upload beyond the log end",
 		"has offsets of a gap in the write-ahead log", "others have its records",
-		"an unclean election had discarded its records",
+		"an unclean election had discarded its records", "has offsets whose loss was accepted",
 	}[v]
 }
 

@@ -33,7 +33,7 @@ type Recovery struct {
 	unreadable map[*object]bool
 	suspect    sync.Map // the content, by *object, of objects whose checksum is wrong
 
-	keepsPruned bool // it is a span of Released
+	keepsPruned bool // the replay ignores pruning, and ends at a missing entry; see Released
 }
 
 // Recover replays the commit log and checks that the WAL objects exist. Unless it is a dry run, the

@@ -6,10 +6,13 @@ package wal
 
 import (
 	"context"
+	"iter"
+	"maps"
 	"slices"
 
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -18,7 +21,8 @@ type Released struct {
 	bucket remote.Bucket
 	// Each span is a checkpoint with the consecutive entries of its generation, replayed without their pruning. A
 	// rebuild changes the index between two generations, so no replay continues into the next.
-	spans []*Recovery
+	spans    []*Recovery
+	verified map[*object]bool // many partitions share an object
 }
 
 // FindReleased reads all of the commit log that remains in b.
@@ -31,7 +35,7 @@ func FindReleased(ctx context.Context, b remote.Bucket) (*Released, error) {
 	if err != nil {
 		return nil, err
 	}
-	released, replayed := &Released{bucket: b}, position{}
+	released, replayed := &Released{bucket: b, verified: map[*object]bool{}}, position{}
 	for _, k := range names.checkpoints {
 		if len(listed) == 0 || k.compare(replayed) <= 0 || names.superseded(k.position) {
 			continue
@@ -68,14 +72,14 @@ type Run struct {
 func (r *Released) Runs(
 	ctx context.Context, id tiers.PartitionID, gen tiers.HistoryGen, sealed seal.State, wanted seal.Range,
 ) (runs []Run, _ error) {
-	for _, span := range r.spans {
-		l := span.index.logs[id]
-		// Moving the seal discards the records of the WAL, and assigns their offsets again.
-		if l == nil || l.Gen != gen || l.Seal.Offset != sealed.Offset || l.Seal.Epoch != sealed.Epoch {
-			continue
-		}
-		if err := span.verify(ctx, r.bucket, l.objectsIn(wanted)); err != nil {
+	for span, l := range r.logsOf(id, gen, sealed) {
+		unread := l.objectsIn(wanted)
+		maps.DeleteFunc(unread, func(_ objectID, o *object) bool { return r.verified[o] })
+		if err := span.verify(ctx, r.bucket, unread); err != nil {
 			return nil, err
+		}
+		for _, o := range unread {
+			r.verified[o] = true
 		}
 		for _, readable := range span.Readable(id, gen) {
 			run := Run{seal.Range{From: max(readable.From, wanted.From), End: min(readable.End, wanted.End)}, span}
@@ -85,6 +89,35 @@ func (r *Released) Runs(
 		}
 	}
 	return runs, nil
+}
+
+// Outcomes is Recovery.Outcomes for the markers that were pruned. The receiver may be nil.
+func (r *Released) Outcomes(
+	id tiers.PartitionID, gen tiers.HistoryGen, sealed seal.State, at tiers.Offset,
+) (out []local.Outcome) {
+	if r == nil {
+		return nil
+	}
+	for span := range r.logsOf(id, gen, sealed) {
+		out = append(out, span.Outcomes(id, gen, at)...)
+	}
+	return out
+}
+
+// logsOf yields the spans that have a partition's WAL, oldest first.
+func (r *Released) logsOf(
+	id tiers.PartitionID, gen tiers.HistoryGen, sealed seal.State,
+) iter.Seq2[*Recovery, *logState] {
+	return func(yield func(*Recovery, *logState) bool) {
+		for _, span := range r.spans {
+			l := span.index.logs[id]
+			// Moving the seal discards the records of the WAL, and assigns their offsets again.
+			same := l != nil && l.Gen == gen && l.Seal.Offset == sealed.Offset && l.Seal.Epoch == sealed.Epoch
+			if same && !yield(span, l) {
+				return
+			}
+		}
+	}
 }
 
 // objectsIn returns the objects that have some of the offsets.

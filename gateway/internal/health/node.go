@@ -133,7 +133,8 @@ func (n Node) judgePartitions(l *list) {
 		l.add(RecordsUnreadable,
 			fmt.Sprintf("offsets [%d,%d) of %s are unreadable (tier %s): %s", d.From, d.End, d.Partition, d.Tier, d.Reason),
 			runOn("repair them from another tier or replica", "verify", name, "--deep"),
-			run("or restore them from a backup", "bucket copy BACKUP --repair --topic "+d.Partition.Topic),
+			run("or put their objects back and run `strandline recover` with the nodes stopped, or use a backup",
+				"bucket copy BACKUP --repair --topic "+d.Partition.Topic),
 			lossy(runOn("if no copy is left, accept their loss", "topic reopen", name, "--accept-loss")))
 	}
 	if more := len(n.Damage) - maxNamed; more > 0 {
@@ -264,7 +265,8 @@ func (n Node) judgeLosses(l *list) {
 		l.add(TrashLost, loss.Of.String()+": "+loss.String(),
 			run("restore the objects from a backup", "bucket copy BACKUP --repair"),
 			run("or put them back into the bucket yourself, and then confirm that", "verify"),
-			lossy(runOn("if no copy is left, give up the topic's trash", "trash empty", topic)))
+			lossy(runOn("if no copy is left, restore any other records that you need", "topic restore", topic, "--accept-loss")),
+			lossy(runOn("then give up all of the topic's trash", "trash empty", topic)))
 	}
 }
 

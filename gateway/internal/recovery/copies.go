@@ -213,7 +213,7 @@ type history struct {
 
 func (b surveyed) lastSegments(ctx context.Context) (lastSegments, error) {
 	last := lastSegments{}
-	return last, b.eachSegment(ctx, func(name remote.SegmentName, _ string) {
+	return last, b.eachSegment(ctx, func(name remote.SegmentName, _ remote.Object) {
 		if name.Meta { // that object is written last
 			h := history{name.Partition, name.Gen}
 			last[h] = plan.PossibleTails(last[h], name.Segment())
@@ -242,13 +242,13 @@ func (l lastSegments) notRemoved(earlier, later control.State) lastSegments {
 	return left
 }
 
-func (b surveyed) eachSegment(ctx context.Context, visit func(name remote.SegmentName, key string)) error {
+func (b surveyed) eachSegment(ctx context.Context, visit func(remote.SegmentName, remote.Object)) error {
 	for o, err := range b.List(ctx, remote.ListOptions{Prefix: remote.TopicsPrefix}) {
 		if err != nil {
 			return unreachable(b.url, err)
 		}
 		if name, foreign := remote.ParseKey(o.Key); foreign == nil {
-			visit(name, o.Key)
+			visit(name, o)
 		}
 	}
 	return nil

@@ -163,8 +163,13 @@ func (s *Survey) storedExtents(ctx context.Context, c Choice, commits *wal.Recov
 			case plan.IsInterrupted(row):
 				interrupted = append(interrupted, row)
 			case row.State != tiers.CopyFinished:
-			case inSource[row.ID]:
+			case inSource.has(row.ID):
 				e.served = extend(e.served, seal.Range{From: row.Base, End: row.End})
+				if inSource[row.ID].size < row.Size && row.End > e.known.From {
+					loss := Loss{Topic: e.topic, Partition: e.id.Index, Start: row.Base, End: row.End}
+					e.unread = append(e.unread, fmt.Sprintf("some of %s, unless a disk has them, because their "+
+						"segment is truncated", loss))
+				}
 			default:
 				s.absent++
 			}
@@ -201,14 +206,36 @@ func (e *extent) addInterrupted(ctx context.Context, b remote.Bucket, row tiers.
 	}
 }
 
-// segments returns those whose records are in the bucket.
-func (b surveyed) segments(ctx context.Context) (map[tiers.SegmentID]bool, error) {
-	found := map[tiers.SegmentID]bool{}
-	return found, b.eachSegment(ctx, func(name remote.SegmentName, _ string) {
-		if !name.Meta {
-			found[name.ID] = true
-		}
-	})
+// storedSegments has the segments whose records are in a bucket.
+type storedSegments map[tiers.SegmentID]storedSegment
+
+type storedSegment struct {
+	size    int64 // of the records
+	hasMeta bool
+}
+
+func (s storedSegments) has(id tiers.SegmentID) bool {
+	_, ok := s[id]
+	return ok
+}
+
+// whole reports whether the listing shows no damage to a segment.
+func (s storedSegments) whole(row tiers.RemoteSegment) bool {
+	return s[row.ID] == storedSegment{row.Size, true}
+}
+
+// add takes the objects in the order of a listing, in which the records precede their metadata.
+func (s storedSegments) add(name remote.SegmentName, o remote.Object) {
+	if !name.Meta {
+		s[name.ID] = storedSegment{size: o.Size}
+	} else if s.has(name.ID) {
+		s[name.ID] = storedSegment{s[name.ID].size, true}
+	}
+}
+
+func (b surveyed) segments(ctx context.Context) (storedSegments, error) {
+	found := storedSegments{}
+	return found, b.eachSegment(ctx, found.add)
 }
 
 // mayBeOlderCopy reports whether a single node's whole directory can be from a snapshot, because the source has gone on

@@ -34,7 +34,11 @@ func (s *Survey) hasReleased(ctx context.Context, b *surveyed) (found bool, _ er
 	if err != nil {
 		return false, err
 	}
-	missing, absent := map[tiers.PartitionID][]seal.Range{}, map[tiers.SegmentID]bool{}
+	inWAL, err := s.findReleased(ctx, b, present)
+	if err != nil || inWAL != "" {
+		return inWAL != "", err
+	}
+	missing := map[tiers.PartitionID][]seal.Range{}
 	err = control.ScanState(ctx, s.store, func(_ control.State, rows iter.Seq2[tiers.RemoteSegment, error]) error {
 		for row, err := range rows {
 			if err != nil {
@@ -43,34 +47,30 @@ func (s *Survey) hasReleased(ctx context.Context, b *surveyed) (found bool, _ er
 			r := released[row.Partition]
 			live := row.State == tiers.CopyFinished && row.Gen == partitions[row.Partition].Gen
 			replaces := row.Generation > 0 || row.Base < r.End && r.From < row.End
-			if live && present[row.ID] {
+			if live && present.has(row.ID) {
 				delete(present, row.ID)
 			} else if live {
-				found, absent[row.ID] = found || replaces, true
+				found = found || replaces
 				missing[row.Partition] = extend(missing[row.Partition], seal.Range{From: row.Base, End: row.End})
 			}
 		}
 		return nil
 	})
-	if err != nil || found || len(missing) == 0 {
+	if err != nil || found || len(missing) == 0 || len(present) == 0 {
 		return found, err
 	}
-	inWAL, err := s.findReleased(ctx, b, absent)
-	if err != nil || inWAL != "" || len(present) == 0 {
-		return inWAL != "", err
-	}
-	err = b.eachSegment(ctx, func(name remote.SegmentName, _ string) {
+	err = b.eachSegment(ctx, func(name remote.SegmentName, _ remote.Object) {
 		begins := func(r seal.Range) bool { return r.From <= name.Base && name.Base < r.End }
-		unlisted := name.Meta && present[name.ID] && name.Gen == partitions[name.Partition].Gen
+		unlisted := name.Meta && present.has(name.ID) && name.Gen == partitions[name.Partition].Gen
 		found = found || unlisted && slices.ContainsFunc(missing[name.Partition], begins)
 	})
 	return found, err
 }
 
-// findReleased describes records of absent segments that only released WAL objects have, or returns "". A node would
+// findReleased describes records that released WAL objects have and no whole segment does, or returns "". A node would
 // delete those objects, and only a rebuild reads them.
-func (s *Survey) findReleased(ctx context.Context, b *surveyed, absent map[tiers.SegmentID]bool) (string, error) {
-	lacking, err := s.lackingBelowWAL(ctx, absent)
+func (s *Survey) findReleased(ctx context.Context, b *surveyed, stored storedSegments) (string, error) {
+	lacking, err := s.lackingBelowWAL(ctx, stored)
 	if err != nil || len(lacking) == 0 {
 		return "", err
 	}
@@ -86,7 +86,7 @@ func (s *Survey) findReleased(ctx context.Context, b *surveyed, absent map[tiers
 			return "", unreachable(b.url, err)
 		}
 		if len(runs) > 0 {
-			return fmt.Sprintf("it has released the WAL objects with offsets %v of %s/%d, whose segment is lost",
+			return fmt.Sprintf("it has released the WAL objects with offsets %v of %s/%d, whose segment is lost or damaged",
 				runs[0].Range, l.topic, l.id.Index), nil
 		}
 	}
@@ -101,14 +101,17 @@ type lackingRange struct {
 
 // lackingBelowWAL returns the offsets that the WAL has released, and that neither a segment nor a single node's disk
 // has. It leaves out those that a rebuild would not restore from released objects.
-func (s *Survey) lackingBelowWAL(ctx context.Context, absent map[tiers.SegmentID]bool) (all []lackingRange, _ error) {
+func (s *Survey) lackingBelowWAL(ctx context.Context, stored storedSegments) (all []lackingRange, _ error) {
+	if len(s.inWAL) == 0 {
+		return nil, nil
+	}
 	accepted, err := acceptedloss.Decode(lossDocument(s.state))
 	if err != nil {
 		return nil, err
 	}
 	partitions, served := partitionsOf(s.state), map[tiers.PartitionID][]seal.Range{}
 	err = s.eachRow(ctx, func(row tiers.RemoteSegment) {
-		if row.State == tiers.CopyFinished && row.Gen == partitions[row.Partition].Gen && !absent[row.ID] {
+		if row.State == tiers.CopyFinished && row.Gen == partitions[row.Partition].Gen && stored.whole(row) {
 			served[row.Partition] = extend(served[row.Partition], seal.Range{From: row.Base, End: row.End})
 		}
 	})

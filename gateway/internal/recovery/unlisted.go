@@ -38,7 +38,6 @@ type shortfall struct {
 func (s *Survey) findUnlisted(ctx context.Context, b *surveyed, current bool) (string, error) {
 	partitions, served := partitionsOf(s.state), map[tiers.PartitionID][]seal.Range{}
 	needed := map[tiers.SegmentID]bool{} // has every row
-	absent := map[tiers.SegmentID]bool{} // the needed object-first segments that the listing lacks
 	replaceable, err := s.replaceableRows(ctx, b)
 	if err != nil {
 		return "", err
@@ -47,9 +46,6 @@ func (s *Survey) findUnlisted(ctx context.Context, b *surveyed, current bool) (s
 		p := partitions[row.Partition]
 		live := row.State == tiers.CopyFinished && row.Gen == p.Gen && row.End > p.LogStart
 		needed[row.ID] = live
-		if live && p.Seal.Sealed() && row.End > p.Seal.Offset {
-			absent[row.ID] = true
-		}
 		if live && row.Size != tiers.StandInSize && !replaceable(row) {
 			served[row.Partition] = extend(served[row.Partition], seal.Range{From: row.Base, End: row.End})
 		}
@@ -61,11 +57,14 @@ func (s *Survey) findUnlisted(ctx context.Context, b *surveyed, current bool) (s
 	if err != nil {
 		return "", err
 	}
-	bare := map[tiers.SegmentID]string{}
-	err = b.eachSegment(ctx, func(name remote.SegmentName, key string) {
+	bare, stored := map[tiers.SegmentID]string{}, storedSegments{}
+	err = b.eachSegment(ctx, func(name remote.SegmentName, o remote.Object) {
+		key := o.Key
+		if partitions[name.Partition].Seal.Sealed() {
+			stored.add(name, o)
+		}
 		if !name.Meta { // the records sort before their metadata object
 			bare[name.ID] = key
-			delete(absent, name.ID)
 			return
 		}
 		_, listed := needed[name.ID] // also while its upload or its deletion is under way
@@ -92,8 +91,8 @@ func (s *Survey) findUnlisted(ctx context.Context, b *surveyed, current bool) (s
 			return "it has the row of " + key + ", whose metadata object is lost", nil
 		}
 	}
-	if current && !s.marked && len(absent)+len(lacking) > 0 {
-		return s.findReleased(ctx, b, absent)
+	if current && !s.marked {
+		return s.findReleased(ctx, b, stored)
 	}
 	return "", nil
 }
@@ -110,7 +109,7 @@ func (s *Survey) replaceableRows(ctx context.Context, b *surveyed) (func(tiers.R
 	present, err := b.segments(ctx)
 	return func(row tiers.RemoteSegment) bool {
 		changed := rewritten[row.Partition.Topic] || compacted[row.Partition.Topic] && !isAsUploaded(row)
-		return !present[row.ID] && !changed && row.Size != batch.HeaderSize
+		return !present.has(row.ID) && !changed && row.Size != batch.HeaderSize
 	}, err
 }
 

@@ -33,6 +33,10 @@ type Merged struct {
 // markers, whose outcomes only the producer snapshot of the preceding segment still has.
 var errAcceptedLoss = errors.New("the segment contains an accepted loss")
 
+// errOnlyOutcome keeps a segment out of merges whose producer snapshot has the only record of an abort. A recovery
+// leaves one where it has indexed the marker without the start of the transaction.
+var errOnlyOutcome = errors.New("only the segment's producer snapshot shows that a transaction was aborted")
+
 // errArchived ends only the current run, because newer segments may still be readable.
 var errArchived = errors.New("a segment was not merged because it is archived or access is denied")
 
@@ -72,7 +76,7 @@ func (p *Pass) Merge(ctx context.Context, plan MergePlan) error {
 		case err != nil && !errors.Is(err, errArchived):
 			return err
 		}
-		if !errors.Is(err, errAcceptedLoss) {
+		if !errors.Is(err, errAcceptedLoss) && !errors.Is(err, errOnlyOutcome) {
 			damage = cmp.Or(damage, err)
 		}
 	}
@@ -90,6 +94,7 @@ func (p *Pass) mergeRun(ctx context.Context, run []Unit) error {
 		}
 	}
 	return p.replace(ctx, run, sizeOf(run), func(write func([]byte) error) (aborted []local.AbortedTxn, _ error) {
+		recorded := map[local.AbortedTxn]tiers.RemoteSegment{} // by the snapshots that the merge drops
 		for rest := pieces; len(rest) > 0; {
 			sources := p.loadSources(ctx, rest)
 			rest = rest[len(sources):]
@@ -99,10 +104,29 @@ func (p *Pass) mergeRun(ctx context.Context, run []Unit) error {
 					return nil, p.blame(s.Piece, err)
 				}
 				aborted = append(aborted, txns...)
+				for _, t := range s.opened.AbortedLater() {
+					if s.End == s.Segment.End && t.Last < pieces[len(pieces)-1].End {
+						recorded[t] = s.Segment
+					}
+				}
 			}
 		}
-		return aborted, nil
+		return aborted, checkIndexed(recorded, aborted)
 	})
+}
+
+// checkIndexed returns a sourceError if a merged transaction index lacks an abort that a source has recorded.
+func checkIndexed(recorded map[local.AbortedTxn]tiers.RemoteSegment, index []local.AbortedTxn) error {
+	byMarker := make(map[tiers.Offset]local.AbortedTxn, len(index))
+	for _, t := range index {
+		byMarker[t.Last] = t
+	}
+	for t, source := range recorded {
+		if indexed, ok := byMarker[t.Last]; !ok || indexed.ProducerID != t.ProducerID || indexed.First > t.First {
+			return &sourceError{source, errOnlyOutcome}
+		}
+	}
+	return nil
 }
 
 // blame returns a sourceError if err is due to the content of a piece that is still part of the log.

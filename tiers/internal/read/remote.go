@@ -274,6 +274,9 @@ func (s Segment) AbortedIn(from, end tiers.Offset) ([]local.AbortedTxn, error) {
 	return slices.DeleteFunc(txns, func(t local.AbortedTxn) bool { return t.Last >= end }), err
 }
 
+// AbortedLater returns the transactions that are open at the end of s, and whose aborts its snapshot records.
+func (s Segment) AbortedLater() []local.AbortedTxn { return local.AbortedLater(s.meta.Producers) }
+
 func (s Segment) filled(ctx context.Context, n, want int, pos int64, err error) error {
 	if n == want {
 		return nil
