@@ -120,6 +120,9 @@ func isLoss(s tiers.RemoteSegment) bool {
 // reportRuling counts a segment, or names it as a problem or an orphan.
 func (r *run) reportRuling(rep *PartitionReport, f *finding, ruling plan.Ruling) {
 	s, verdict := ruling.Segment, ruling.Verdict.String()
+	if f.described != nil {
+		s.End = f.described.End
+	}
 	problem := func(what string) {
 		rep.Problems = append(rep.Problems, Problem{s.ID, max(s.Base, f.keptEnd), s.End, what, ruling.Loss})
 	}

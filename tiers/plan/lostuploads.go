@@ -21,7 +21,9 @@ func judgeLostUploads(e Evidence, facts RebuildFacts) *Judgment {
 			facts.Found = append(facts.Found, Found{Segment: row, Row: tiers.CopyFinished})
 		}
 	}
-	j := newJudgment(e, assess(facts))
+	segments, givenUp := withoutGivenUp(facts, e.Losses)
+	j := newJudgment(e, segments)
+	j.givenUp = givenUp
 	discardedInGap := func(s Judged) bool {
 		_, safe := remoteindex.SafeRange(s.Segment, j.segments.history)
 		complete := s.Verdict == Keep || s.Verdict == Redundant || s.Verdict == Discarded
