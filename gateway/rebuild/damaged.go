@@ -50,7 +50,7 @@ func (r *run) keepIntactBatches(ctx context.Context, t *control.Topic, found *to
 	damaged := slices.DeleteFunc(slices.Clone(found.segments), func(f *finding) bool {
 		// Without a finished row, it may be the source of an erasure (CMP-K14).
 		outdated := f.rowState != tiers.CopyFinished && t.Configs[control.Rewritten] != ""
-		return f.valid || !f.hasLog || f.rowState == tiers.DeleteStarted || outdated || !f.inHistoryOf(t)
+		return f.valid || f.scanned || !f.hasLog || f.rowState == tiers.DeleteStarted || outdated || !f.inHistoryOf(t)
 	})
 	slices.SortFunc(damaged, byBase)
 	for _, f := range damaged {
@@ -140,6 +140,9 @@ func (r *run) readRemains(ctx context.Context, f *finding) (left remains, _ erro
 	offsets := local.Range{From: seg.Base, To: seg.End}
 	if !left.knownEnd {
 		offsets.To, seg.Epochs = seg.Base+math.MaxInt32, nil
+	}
+	if offsets.To <= r.topic(seg.Partition.Topic).Partitions[seg.Partition.Index].LogStart { // as in the trash
+		return left, nil
 	}
 	seg.Size = f.logSize
 	var end int64 // of the last part

@@ -32,6 +32,7 @@ type finding struct {
 	lineage  tiers.Lineage      // of the log below its end, from the metadata object
 	bare     int64              // size of the records object if the metadata object is missing or corrupt, else 0
 
+	scanned bool         // it has neither metadata nor a finished row, and all of its batches are valid
 	keptEnd tiers.Offset // of the last part that was kept, if the segment is damaged and its own end is unknown
 
 	// described is the segment according to a metadata object that has neither usable records nor a finished row.

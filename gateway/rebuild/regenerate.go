@@ -93,6 +93,7 @@ func (g *regeneration) regenerate(ctx context.Context) error {
 			*producers = *known
 		}
 	})
+	f.scanned = err == nil && f.rowState != tiers.CopyFinished
 	if err != nil || m.Segment.End <= g.topic.Partitions[seg.Partition.Index].LogStart {
 		return err
 	}
@@ -119,7 +120,7 @@ func (g *regeneration) regenerate(ctx context.Context) error {
 			return err
 		}
 	}
-	if !g.claimed {
+	if g.reader != nil {
 		g.metadata[remote.MetaKey(seg)] = encoded
 	}
 	if !g.isPart() {

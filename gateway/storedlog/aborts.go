@@ -47,6 +47,7 @@ func (l *Log) aborts(ctx context.Context) (aborts, error) {
 		return l.markers, nil
 	}
 	all, gaps := slices.Clone(l.Aborted), gapJudge{Log: l.openTxns()}
+	var deferred bool
 	for p := range l.Pieces(0, l.segmentsEnd()) {
 		gap, err := l.gapAfter(ctx, p)
 		if err == nil && gap.From < gap.To {
@@ -55,10 +56,11 @@ func (l *Log) aborts(ctx context.Context) (aborts, error) {
 		if err != nil {
 			return nil, err
 		}
-		if !p.Segment.HasAborted {
+		if !p.Segment.HasAborted && !deferred {
 			continue
 		}
-		txns, err := l.txnIndex(ctx, p)
+		var txns []local.AbortedTxn
+		txns, deferred, err = l.txnIndex(ctx, p)
 		if err != nil {
 			return nil, err
 		}
@@ -69,31 +71,46 @@ func (l *Log) aborts(ctx context.Context) (aborts, error) {
 	return l.markers, nil
 }
 
-// txnIndex returns the transaction index of a piece's segment. If that is lost, its markers supply one.
-func (l *Log) txnIndex(ctx context.Context, p remoteindex.Piece) ([]local.AbortedTxn, error) {
+// txnIndex returns the transaction index of a piece's segment. If that is lost, its markers supply one. Their replay
+// begins at the last intact metadata, so it is deferred to the last of consecutive segments without any.
+func (l *Log) txnIndex(ctx context.Context, p remoteindex.Piece) (_ []local.AbortedTxn, deferred bool, _ error) {
 	m, err := l.metaIfIntact(ctx, p.Segment)
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
-	if m == nil {
-		state, err := l.openTxns().ProducersAt(ctx, p.End)
+	if m != nil {
+		txns, err := local.DecodeTxnIndex(m.TxnIndex)
 		if err != nil {
-			return nil, err
+			return nil, false, corrupt(remote.MetaKey(p.Segment), err)
 		}
-		return state.Aborted, state.Damage
+		return txns, false, nil
 	}
-	txns, err := local.DecodeTxnIndex(m.TxnIndex)
+	if next, ok := l.pieceAt(p.End); ok && p.End < l.segmentsEnd() {
+		m, err = l.metaIfIntact(ctx, next.Segment)
+		if m == nil {
+			return nil, true, err
+		}
+	}
+	state, err := l.openTxns().ProducersAt(ctx, p.End)
 	if err != nil {
-		return nil, corrupt(remote.MetaKey(p.Segment), err)
+		return nil, false, err
 	}
-	return txns, nil
+	return state.Aborted, false, state.Damage
 }
 
 // abortedAtEnd returns the transactions that the chosen pieces leave open, unless they are known to be committed.
 func (l *Log) abortedAtEnd(ctx context.Context) (aborts, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.leftOpen != nil {
+		return l.leftOpen, nil
+	}
 	gaps, after := gapJudge{Log: l.openTxns()}, local.Range{From: l.Chosen[len(l.Chosen)-1].End, To: math.MaxInt64}
 	all, err := gaps.addAborts(ctx, after, nil)
-	return newAborts(all), err
+	if err == nil {
+		l.leftOpen = newAborts(all)
+	}
+	return l.leftOpen, err
 }
 
 // gapAfter returns the offsets after a piece whose markers are missing, which may be none. That includes all after the

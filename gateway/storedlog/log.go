@@ -57,8 +57,9 @@ type Log struct {
 	// Aborted has the transactions that count as aborted although no segment has their marker.
 	Aborted []local.AbortedTxn
 
-	mu      sync.Mutex
-	markers aborts // of all segments; nil until a transactional batch is read
+	mu       sync.Mutex
+	markers  aborts // of all segments; nil until a transactional batch is read
+	leftOpen aborts // nil until abortedAtEnd is needed
 }
 
 // Visitor receives a batch, which is valid only during the call. committed is false for markers and for

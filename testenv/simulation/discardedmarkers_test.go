@@ -196,7 +196,7 @@ func TestDiscardedCommitExposesNoRecordAtTheEndOfTheBucket(t *testing.T) {
 func TestRestoredCommitOutweighsAnUploadedAbort(t *testing.T) {
 	for _, rolls := range []bool{false, true} {
 		directed(t, func(w *world, a, b, _ *machine) {
-			w.restoreACommit(a, b, rolls)
+			w.restoreACommit(a, b, map[bool][]*machine{true: {b}}[rolls]...)
 			w.wantCommitted(0, 1, 2, 4)
 			w.wantRestored(0, 1, 2, 4)
 		})

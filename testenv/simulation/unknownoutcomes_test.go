@@ -127,13 +127,13 @@ func TestGapAbortsMoreTransactionsThanItHasOffsets(t *testing.T) {
 }
 
 // restoreACommit leaves a leading, without local records. It has committed offset 1 at offset 3. b has aborted that
-// transaction there, and has recorded this in its upload of [0,3) if it rolls, and otherwise of [0,4).
-func (w *world) restoreACommit(a, b *machine, rolls bool) *partition {
+// transaction there, and has recorded this in its upload of [0,3) if it is rolling, and otherwise of [0,4).
+func (w *world) restoreACommit(a, b *machine, rolling ...*machine) *partition {
 	p, pr := w.beginAtOffset1(true, a, b)
 	a.rollOwn() // so that its later upload does not replace b's
 	w.produce(p, "v2")
-	if rolls {
-		b.rollOwn()
+	for _, m := range rolling {
+		m.rollOwn()
 	}
 	w.stopNodes(b)
 	w.endAt(p, pr, true, 3)
@@ -148,7 +148,7 @@ func (w *world) restoreACommit(a, b *machine, rolls bool) *partition {
 
 func TestRestoredCommitOutweighsAnAbortWithoutAnEpoch(t *testing.T) {
 	directed(t, func(w *world, a, b, _ *machine) {
-		p := w.restoreACommit(a, b, true)
+		p := w.restoreACommit(a, b, b)
 		w.forgetMarkerEpochs(p)
 		w.startNodes(a)
 		w.awaitLeader(p)
@@ -160,7 +160,7 @@ func TestRestoredCommitOutweighsAnAbortWithoutAnEpoch(t *testing.T) {
 // Compaction would remove the records that a read reports as aborted.
 func TestUnreadableCommitIsNoAbort(t *testing.T) {
 	directed(t, func(w *world, a, b, _ *machine) {
-		p := w.restoreACommit(a, b, true)
+		p := w.restoreACommit(a, b, b)
 		w.stopNodes(a)
 		key := remote.SegmentKey(w.rowEndingAt(p, 5))
 		w.must(w.bucket.FlipBit(key, 0))
@@ -182,14 +182,14 @@ func TestUnreadableCommitIsNoAbort(t *testing.T) {
 // The lag keeps the pass from reading the corrupt segment itself.
 func TestCompactionKeepsRecordsWhoseAbortIsInDoubt(t *testing.T) {
 	directed(t, func(w *world, a, b, _ *machine) {
-		p := w.restoreACommit(a, b, true)
+		p := w.restoreACommit(a, b, a, b)
 		w.forgetMarkerEpochs(p)
 		key := remote.SegmentKey(w.rowEndingAt(p, 5))
 		w.must(w.bucket.FlipBit(key, 0))
 		w.startNodes(a)
 		w.awaitLeader(p)
 		w.must(a.configure(p, settings{"cleanup.policy": "compact", "min.compaction.lag.ms": "240000"}))
-		w.rejected(a.compact(p), "")
+		w.rejected(a.compact(p), "checksum")
 		w.must(w.bucket.FlipBit(key, 0))
 		w.verifyDeeply(p)
 		w.wantCommitted(0, 1, 2, 4)
@@ -203,7 +203,7 @@ func (w *world) wantAfterDeletion(m *machine, p *partition, want ...int64) {
 }
 
 func TestTrashKeepsARestoredCommit(t *testing.T) {
-	directed(t, func(w *world, a, b, _ *machine) { w.wantAfterDeletion(a, w.restoreACommit(a, b, true), 0, 1, 2, 4) })
+	directed(t, func(w *world, a, b, _ *machine) { w.wantAfterDeletion(a, w.restoreACommit(a, b, b), 0, 1, 2, 4) })
 }
 
 func TestTrashIgnoresADiscardedCommit(t *testing.T) {
