@@ -157,7 +157,7 @@ func TestPlanNamesTheTransactionsThatMayBeAborted(t *testing.T) {
 		w.must(w.bucket.Delete(w.ctx, remote.MetaKey(rows[0]), remote.SegmentKey(rows[1]), remote.MetaKey(rows[1])))
 		w.dropDatabase()
 		plan := w.applyRecover(recoverOn(a, nil))
-		w.must(containing(plan.Notes, "open at offset 2 of t-0, from offset 1 on, have lost their recorded outcomes"))
+		w.must(containing(plan.Notes, "open at offset 2 of t-0, from offset 1 on, have no recorded outcomes"))
 		w.must(containing(plan.Unknown, "parts of any committed transactions that wrote to t"))
 	})
 }
