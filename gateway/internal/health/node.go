@@ -265,7 +265,8 @@ func (n Node) judgeLosses(l *list) {
 		l.add(TrashLost, loss.Of.String()+": "+loss.String(),
 			run("restore the objects from a backup", "bucket copy BACKUP --repair"),
 			run("or put them back into the bucket yourself, and then confirm that", "verify"),
-			lossy(runOn("if no copy is left, restore any other records that you need", "topic restore", topic, "--accept-loss")),
+			lossy(runOn("if no copy is left, restore any other records that you need", "topic restore", topic,
+				"--as "+topic+"-restored --accept-loss")),
 			lossy(runOn("then give up all of the topic's trash", "trash empty", topic)))
 	}
 }
