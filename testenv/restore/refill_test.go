@@ -404,6 +404,7 @@ func TestRecoverCompletesTheCommitLogFromTheBackup(t *testing.T) {
 // loseAnAcceptedLoss gives up offsets 2 and 3, and then loses every segment. The backup has all records, and so have
 // the WAL objects, which are released.
 func loseAnAcceptedLoss(t *testing.T) (_ *site, backup *memory.Bucket, kept []string) {
+	t.Helper()
 	s := inWAL(t, 3)
 	s.leaveOnlySegments()
 	all, target, key := s.contents("t"), s.backUp(), s.segmentKey(".log")
