@@ -2,6 +2,7 @@ package rebuild
 
 import (
 	"context"
+	"math"
 	"slices"
 
 	"github.com/google/uuid"
@@ -103,19 +104,23 @@ func (r *run) noteResumption(id tiers.PartitionID, p *control.Partition, end tie
 	}
 }
 
-// givenUp returns the offsets of a history whose loss the state records as accepted.
-func (r *run) givenUp(id tiers.PartitionID, gen tiers.HistoryGen) (ranges []seal.Range, _ error) {
+// givenUp returns the offsets of a history whose loss the state records as accepted. If that record is
+// unreadable, it returns all offsets.
+func (r *run) givenUp(id tiers.PartitionID, gen tiers.HistoryGen) (ranges []seal.Range) {
 	i := slices.IndexFunc(r.state.Documents, func(d control.Document) bool { return d.Kind == acceptedloss.Kind })
 	if i < 0 {
-		return nil, nil
+		return nil
 	}
 	recorded, err := acceptedloss.Decode(r.state.Documents[i].Body)
+	if err != nil {
+		return []seal.Range{{End: math.MaxInt64}}
+	}
 	for _, l := range recorded.Losses {
 		if l.Of(id, gen) {
 			ranges = append(ranges, seal.Range{From: l.From, End: l.End})
 		}
 	}
-	return ranges, err
+	return ranges
 }
 
 // recordForReplicas adds the WAL's losses and the resumptions to the state.

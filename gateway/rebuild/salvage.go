@@ -47,14 +47,14 @@ func (r *run) planSalvage(
 // or offsets that were given up.
 func (r *run) planReleased(
 	ctx context.Context, t *control.Topic, p *control.Partition, missing []seal.Range,
-) (found []seal.Range, _ error) {
+) (found []seal.Range, err error) {
 	missing = without(missing, []seal.Range{{End: p.Seal.Offset}})
 	if len(missing) == 0 || r.reader != nil || t.Configs[control.Rewritten] != "" {
 		return nil, nil
 	}
 	id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
-	givenUp, err := r.givenUp(id, p.Gen)
-	if err == nil && r.released == nil {
+	givenUp := r.givenUp(id, p.Gen)
+	if r.released == nil {
 		r.released, err = wal.FindReleased(ctx, r.bucket)
 	}
 	if err != nil {
