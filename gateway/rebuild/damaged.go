@@ -57,7 +57,7 @@ func (r *run) keepIntactBatches(ctx context.Context, t *control.Topic, found *to
 		if f.valid { // it is a part that an interrupted rebuild had left without metadata
 			continue
 		}
-		if err := r.split(ctx, t, found, f); err != nil && !isDamage(err) {
+		if err := r.split(ctx, t, found, f); err != nil && !scanner.IsDamage(err) {
 			return err
 		}
 	}
@@ -92,7 +92,7 @@ func (r *run) split(ctx context.Context, t *control.Topic, found *topicFinds, f 
 			made := &finding{segment: seg, hasLog: true, bare: p.size}
 			g := regeneration{run: r, topic: t, target: made, sourceLineage: lineage}
 			g.others = slices.DeleteFunc(found.finishedBeside(made), func(o *finding) bool { return o == f })
-			if err := g.regenerate(ctx); err != nil && !isDamage(err) {
+			if err := g.regenerate(ctx); err != nil && !scanner.IsDamage(err) {
 				return err
 			}
 			if !made.valid {

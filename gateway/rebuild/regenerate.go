@@ -10,7 +10,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"io"
 	"maps"
 	"slices"
@@ -22,6 +21,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/plan"
 	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/scanner"
 )
 
 func (r *run) regenerateMetadata(ctx context.Context, finds []*topicFinds) error {
@@ -38,7 +38,7 @@ func (r *run) regenerateMetadata(ctx context.Context, finds []*topicFinds) error
 		slices.SortFunc(bare, func(a, b *finding) int { return cmp.Or(byBase(a, b), cmp.Compare(b.bare, a.bare)) })
 		for _, f := range bare {
 			g := regeneration{run: r, topic: t, target: f, others: found.finishedBeside(f)}
-			if err := g.regenerate(ctx); err != nil && !isDamage(err) {
+			if err := g.regenerate(ctx); err != nil && !scanner.IsDamage(err) {
 				return err
 			}
 		}
@@ -47,12 +47,6 @@ func (r *run) regenerateMetadata(ctx context.Context, finds []*topicFinds) error
 		}
 	}
 	return nil
-}
-
-// isDamage reports whether an object is unusable, as opposed to unreachable.
-func isDamage(err error) bool {
-	return tiers.KindOf(err) == tiers.CorruptMessage || errors.Is(err, remote.ErrNotFound) ||
-		errors.Is(err, remote.ErrChecksum)
 }
 
 // regeneration restores the metadata of one segment.

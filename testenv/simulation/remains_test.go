@@ -143,6 +143,18 @@ func TestRebuildKeepsTheIntactBatchesOfATruncatedSegment(t *testing.T) {
 	})
 }
 
+func TestPlanNamesATruncatedSegment(t *testing.T) {
+	directed(t, func(w *world, a, _, _ *machine) {
+		p := w.createOn("t", settings{"strandline.merge": "never"}, a)
+		values := w.uploadInThrees(p)
+		w.stopWithRows()
+		w.cutAt(w.rowEndingAt(p, 6), values[5])
+		w.wipeNodes(w.machines...)
+		unknown := strings.Join(w.applyRecover(recoverOn(a, nil)).Unknown, "\n")
+		w.require(strings.Contains(unknown, "[3,6), unless a disk has them, because their segment is truncated"), "%s", unknown)
+	})
+}
+
 func TestTruncatedMergedSegmentKeepsItsOffsets(t *testing.T) {
 	directed(t, func(w *world, a, _, _ *machine) {
 		p := w.createOn("t", settings{}, a)
@@ -325,6 +337,31 @@ func TestAbortOutlastsTheFillingOfAGapBeforeItsMarker(t *testing.T) {
 		w.wantRestored(0, 2, 4)
 		checked(w.admin().Merge(w.ctx, "t", 0))(w)
 		w.wantCommitted(0, 2, 4)
+	})
+}
+
+// The WAL supplies offsets 2 and 4. The first merge ends before the marker at offset 5, whose segment is too large.
+func TestMergeKeepsAnAbortWhoseMarkerFollowsIt(t *testing.T) {
+	directed(t, func(w *world, a, _, _ *machine) {
+		p, pr := w.createOn("t", settings{"diskless.enable": "true"}, a), w.patientProducer()
+		w.produce(p, "v0")
+		pr.begin(false, p)
+		w.produce(p, "first corrupt", "v3", "second corrupt")
+		w.endAt(p, pr, false, 5)
+		w.produce(p, strings.Repeat("large", 1000))
+		a.upload(p)
+		w.loseReleased(p)
+		w.corruptObject("topics/", "first corrupt")
+		w.corruptObject("topics/", "second corrupt")
+		w.must(w.bucket.Delete(w.ctx, remote.MetaKey(w.rowEndingAt(p, 7))))
+		w.wantGapsAfterRebuild("[]")
+		w.passStatus(func(string) bool { return false })
+		w.wantCommitted(0, 2, 3, 4, 6)
+		w.must(w.admin().AlterConfigs(w.ctx, "t", changesTo(settings{"segment.bytes": "4096"})))
+		w.sleep(time.Second) // for the leader to apply it
+		merged := checked(w.admin().Merge(w.ctx, "t", 0))(w)
+		w.require(merged.SegmentsWritten > 0, "nothing was merged")
+		w.wantCommitted(0, 2, 3, 4, 6)
 	})
 }
 

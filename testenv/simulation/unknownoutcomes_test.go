@@ -237,6 +237,21 @@ func TestPrefixOfALogHasItsOutcomes(t *testing.T) {
 	})
 }
 
+// A manifest of 0.6.0 has no lineage, so only the lost metadata showed the abort after the range.
+func TestPrefixWithoutMetadataHidesItsOpenTransactions(t *testing.T) {
+	directed(t, func(w *world, a, _, _ *machine) {
+		p, pr := w.beginAtOffset1(false, a)
+		a.rollOwn()
+		w.endAt(p, pr, false, 2)
+		w.uploadAll(p, 3)
+		bucket := w.bucket.Clone()
+		chosen := slices.Collect(w.storedLog(bucket).Pieces(0, 2))
+		w.must(bucket.Delete(w.ctx, remote.MetaKey(w.rowEndingAt(p, 2))))
+		prefix := &storedlog.Log{Bucket: bucket, Chosen: chosen, Truth: remoteindex.Truth{Bound: 2}}
+		w.equal(w.committedIn(prefix), []tiers.Offset{0})
+	})
+}
+
 // The transaction outlasts the hole, and the accepted loss after it cannot have its marker.
 func TestRestoreAbortsATransactionInALossAfterAHole(t *testing.T) {
 	directed(t, func(w *world, a, b, _ *machine) {

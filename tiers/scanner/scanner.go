@@ -24,6 +24,12 @@ const (
 // also come from a transfer or from a visitor.
 var ErrDamaged = fmt.Errorf("%w", remote.ErrChecksum)
 
+// IsDamage reports whether a read has failed because an object is missing or corrupt, as opposed to unreachable.
+func IsDamage(err error) bool {
+	return errors.Is(err, remote.ErrNotFound) || errors.Is(err, remote.ErrChecksum) ||
+		tiers.KindOf(err) == tiers.CorruptMessage
+}
+
 // Object is the records object of a segment. It is safe for concurrent use, and lives no longer than its context.
 type Object struct {
 	ctx    context.Context //nolint:containedctx // io.ReaderAt takes none

@@ -89,12 +89,8 @@ func (b *Bin) rewrite(ctx context.Context, e Erasure, segmentBytes int) ([]tiers
 // metaToRewrite returns the metadata of a segment, and derives it from the records if it is lost. It returns nil if
 // those are damaged or transactional, because new metadata would lack the aborts of transactions that began earlier.
 func (b *Bin) metaToRewrite(ctx context.Context, s tiers.RemoteSegment) (*remote.SegmentMeta, error) {
-	isLost := func(err error) bool {
-		return errors.Is(err, remote.ErrNotFound) || errors.Is(err, remote.ErrChecksum) ||
-			tiers.KindOf(err) == tiers.CorruptMessage
-	}
 	meta, err := (&storedlog.Log{Bucket: b.o.Bucket}).Meta(ctx, s)
-	if !isLost(err) {
+	if !scanner.IsDamage(err) {
 		return meta, err
 	}
 	var transactional bool
@@ -102,7 +98,7 @@ func (b *Bin) metaToRewrite(ctx context.Context, s tiers.RemoteSegment) (*remote
 		transactional = transactional || h.Transactional()
 	})
 	switch {
-	case isLost(err), err == nil && transactional:
+	case scanner.IsDamage(err), err == nil && transactional:
 		return nil, nil
 	case err != nil:
 		return nil, err

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/scanner"
 )
 
 // mergeLoads is how many small sources a merge downloads at once.
@@ -94,7 +96,8 @@ func (p *Pass) mergeRun(ctx context.Context, run []Unit) error {
 		}
 	}
 	return p.replace(ctx, run, sizeOf(run), func(write func([]byte) error) (aborted []local.AbortedTxn, _ error) {
-		recorded := map[local.AbortedTxn]tiers.RemoteSegment{} // by the snapshots that the merge drops
+		recorded := map[local.AbortedTxn]tiers.RemoteSegment{} // by the snapshots of the sources
+		var kept []local.AbortedTxn                            // by the last one, which the merged segment takes
 		for rest := pieces; len(rest) > 0; {
 			sources := p.loadSources(ctx, rest)
 			rest = rest[len(sources):]
@@ -103,26 +106,26 @@ func (p *Pass) mergeRun(ctx context.Context, run []Unit) error {
 				if err != nil {
 					return nil, p.blame(s.Piece, err)
 				}
-				aborted = append(aborted, txns...)
-				for _, t := range s.opened.AbortedLater() {
-					if s.End == s.Segment.End && t.Last < pieces[len(pieces)-1].End {
+				aborted, kept = append(aborted, txns...), s.opened.AbortedLater()
+				for _, t := range kept {
+					if s.End == s.Segment.End {
 						recorded[t] = s.Segment
 					}
 				}
 			}
 		}
-		return aborted, checkIndexed(recorded, aborted)
+		return aborted, checkAborts(recorded, slices.Concat(aborted, kept))
 	})
 }
 
-// checkIndexed returns a sourceError if a merged transaction index lacks an abort that a source has recorded.
-func checkIndexed(recorded map[local.AbortedTxn]tiers.RemoteSegment, index []local.AbortedTxn) error {
-	byMarker := make(map[tiers.Offset]local.AbortedTxn, len(index))
-	for _, t := range index {
+// checkAborts returns a sourceError if a source has recorded an abort that the merged segment does not name.
+func checkAborts(recorded map[local.AbortedTxn]tiers.RemoteSegment, named []local.AbortedTxn) error {
+	byMarker := make(map[tiers.Offset]local.AbortedTxn, len(named))
+	for _, t := range named {
 		byMarker[t.Last] = t
 	}
 	for t, source := range recorded {
-		if indexed, ok := byMarker[t.Last]; !ok || indexed.ProducerID != t.ProducerID || indexed.First > t.First {
+		if same, ok := byMarker[t.Last]; !ok || same.ProducerID != t.ProducerID || same.First > t.First {
 			return &sourceError{source, errOnlyOutcome}
 		}
 	}
@@ -133,7 +136,7 @@ func checkIndexed(recorded map[local.AbortedTxn]tiers.RemoteSegment, index []loc
 func (p *Pass) blame(piece remoteindex.Piece, err error) error {
 	switch {
 	case errors.Is(err, errAcceptedLoss):
-	case damaged(err) && p.Reader.Latest().Serves(piece.Segment.ID):
+	case scanner.IsDamage(err) && p.Reader.Latest().Serves(piece.Segment.ID):
 		p.Reader.Damage.NoteRemoteRead(p.Reader.Latest, piece, err)
 	case errors.Is(err, remote.ErrDenied):
 		return fmt.Errorf("%w: %w", errArchived, err)
@@ -141,12 +144,6 @@ func (p *Pass) blame(piece remoteindex.Piece, err error) error {
 		return err
 	}
 	return &sourceError{piece.Segment, err}
-}
-
-// damaged reports whether a read failed because an object is missing or corrupt.
-func damaged(err error) bool {
-	return errors.Is(err, remote.ErrNotFound) || errors.Is(err, remote.ErrChecksum) ||
-		tiers.KindOf(err) == tiers.CorruptMessage
 }
 
 // mergeSource is a piece whose metadata is loaded, unless err is set.
