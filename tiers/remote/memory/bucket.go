@@ -96,6 +96,10 @@ func (b *Bucket) CloneAnd(f func()) *Bucket {
 func (b *Bucket) Keys(prefix string) []string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	return b.keysLocked(prefix)
+}
+
+func (b *Bucket) keysLocked(prefix string) []string {
 	var keys []string
 	for key := range b.objects {
 		if strings.HasPrefix(key, prefix) {
@@ -334,7 +338,7 @@ func (b *Bucket) List(ctx context.Context, o remote.ListOptions) iter.Seq2[remot
 			if err := contract.CheckList(o); err != nil {
 				return err
 			}
-			all = b.all()
+			all = b.listed(o.Prefix)
 			if fault != nil && fault.Cut {
 				breakAt, broken = int(fault.CutAfter), fault.Err
 			}
@@ -368,12 +372,14 @@ func (b *Bucket) List(ctx context.Context, o remote.ListOptions) iter.Seq2[remot
 	}
 }
 
-func (b *Bucket) all() []remote.Object {
+// listed returns the objects whose keys begin with prefix, in order.
+func (b *Bucket) listed(prefix string) []remote.Object {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	all := make([]remote.Object, 0, len(b.objects))
-	for _, key := range slices.Sorted(maps.Keys(b.objects)) {
-		all = append(all, withoutCRC(b.describe(key, b.objects[key])))
+	keys := b.keysLocked(prefix)
+	all := make([]remote.Object, len(keys))
+	for i, key := range keys {
+		all[i] = withoutCRC(b.describe(key, b.objects[key]))
 	}
 	return all
 }
