@@ -82,8 +82,6 @@ func (d *deployment) test(t *testing.T, first, count uint64) {
 		}
 	case testing.Short():
 		d.runSeeds(t, first, 1, total)
-	case os.Getenv("STRANDLINE_SIMULATION_COVERAGE") != "":
-		d.cover(t, total)
 	default:
 		d.runSeeds(t, first, count, total)
 	}
