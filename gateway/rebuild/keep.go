@@ -24,7 +24,6 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/gateway/internal/promotion"
 	"github.com/strandline-io/strandline/gateway/internal/suspension"
-	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
 	"github.com/strandline-io/strandline/gateway/internal/trash"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/plan"
@@ -240,50 +239,19 @@ func (r *run) keepOffsets() {
 	}
 }
 
-// findCompacted names the compacted topics for which the backup has a segment that the database had replaced, or
-// lacks one that may have held tombstones.
-func (r *run) findCompacted() error {
-	settings, err := topicconfig.NewReplicated(true, true, r.opts.Defaults)
-	if err != nil {
-		return err
+// noteNames adds a note that ends with the first of some names, unless there are none.
+func (r *run) noteNames(names []string, text string) {
+	const most = 100
+	if len(names) > most {
+		names = append(names[:most:most], fmt.Sprintf("and %d more", len(names)-most))
 	}
-	current, outdated := map[tiers.SegmentID]bool{}, map[tiers.TopicID]bool{}
-	for _, rows := range r.kept.uploads {
-		for _, row := range rows {
-			current[row.ID] = true
-		}
+	if len(names) > 0 {
+		r.report.Note("%s: %s", text, strings.Join(names, ", "))
 	}
-	partitions := partitionsOf(r.state)
-	for _, row := range r.state.Segments {
-		if row.State == tiers.CopyFinished && row.End > partitions[row.Partition].LogStart && !current[row.ID] {
-			outdated[row.Partition.Topic] = true
-		}
-	}
-	for _, s := range r.salvages {
-		outdated[s.id.Topic] = true
-	}
-	for _, p := range r.report.Partitions {
-		outdated[p.ID] = outdated[p.ID] || len(p.Gaps)+len(p.Unconfirmed) > 0
-	}
-	for _, t := range r.state.Topics {
-		if compacts(settings.Describe(t.Configs)) && outdated[t.ID] && !t.Deleted() {
-			r.kept.findings.Compacted = append(r.kept.findings.Compacted, t.Name)
-		}
-	}
-	return nil
 }
 
 func (r *run) noteKept() {
-	k := r.kept
-	note := func(names []string, text string) {
-		const most = 100
-		if len(names) > most {
-			names = append(names[:most:most], fmt.Sprintf("and %d more", len(names)-most))
-		}
-		if len(names) > 0 {
-			r.report.Note("%s: %s", text, strings.Join(names, ", "))
-		}
-	}
+	k, note := r.kept, r.noteNames
 	var nodes []string
 	for _, id := range k.findings.AwaitedNodes {
 		nodes = append(nodes, fmt.Sprint(id))
@@ -294,7 +262,7 @@ func (r *run) noteKept() {
 	}
 	r.noteKeptErasures()
 	note(k.findings.LostTrash, "the trash of removals after the round is lost, so they cannot be undone in these topics")
-	note(k.findings.Compacted, "deleted keys and earlier values can return in these compacted topics")
+	note(k.findings.Compacted, keysCanReturn)
 	note(k.findings.Transactions, k.lacking+" may lack records, so committed transactions of these IDs may be partial")
 	note(k.findings.Groups, k.lacking+" may lack records from after the round, so these groups move back to the "+
 		"backup's offsets or the log start, and can process records again")

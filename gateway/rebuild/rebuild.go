@@ -287,7 +287,7 @@ func (r *run) read(ctx context.Context) error {
 	} else if err := r.concludeKeeping(); err != nil {
 		return err
 	}
-	if err := cmp.Or(r.recordLostTails(), r.noteOutdatedReplicas()); err != nil {
+	if err := cmp.Or(r.recordLostTails(), r.noteOutdatedReplicas(), r.notePromotedCompacted()); err != nil {
 		return err
 	}
 	if err := r.recordLostRewrites(); err != nil {

@@ -8,7 +8,6 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/gateway/internal/promotion"
-	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 )
@@ -86,19 +85,16 @@ func (r *run) noteOutdatedReplicas() error {
 		r.report.Note("the last in-sync replica of %s has lost records; each continues with its best remaining log, or "+
 			"with the bucket", human.Count(r.lostDisks, "partition"))
 	}
-	settings, err := topicconfig.NewReplicated(true, true, r.opts.Defaults)
-	if err != nil {
-		return err
-	}
-	var compacted, erasures []string
 	replicated := map[tiers.TopicID]bool{}
 	for _, t := range r.state.Topics {
 		replicated[t.ID] = !t.Deleted() &&
 			slices.ContainsFunc(t.Partitions, func(p control.Partition) bool { return len(p.Replicas) > 1 })
-		if replicated[t.ID] && compacts(settings.Describe(t.Configs)) {
-			compacted = append(compacted, t.Name)
-		}
 	}
+	compacted, err := r.compactedTopics(func(t control.Topic) bool { return replicated[t.ID] })
+	if err != nil {
+		return err
+	}
+	var erasures []string
 	for _, e := range erasuresOf(r.state) {
 		if replicated[e.Topic] && e.ended() && !slices.Contains(erasures, e.id()) {
 			erasures = append(erasures, e.id())
@@ -113,10 +109,4 @@ func (r *run) noteOutdatedReplicas() error {
 			"in that case, repeat these erase requests: %s", strings.Join(erasures, ", "))
 	}
 	return nil
-}
-
-func compacts(settings []topicconfig.ConfigEntry) bool {
-	return slices.ContainsFunc(settings, func(e topicconfig.ConfigEntry) bool {
-		return e.Name == topicconfig.CleanupPolicy && strings.Contains(e.Value, "compact")
-	})
 }

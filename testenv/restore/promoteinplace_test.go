@@ -74,6 +74,21 @@ func (s *site) offsetOf(group string) int64 {
 	return *p.Stored
 }
 
+func TestPromotionInPlaceNamesTheCompactedTopics(t *testing.T) {
+	t.Parallel()
+	for _, withDatabase := range []bool{true, false} {
+		s, target := afterARound(t, settings{"cleanup.policy": "compact"})
+		s.Shutdown()
+		if !withDatabase {
+			must(t, s.FS.Remove(controlFile))
+		}
+		report := s.promoteInPlace(target)
+		if !strings.Contains(report, "can return in these compacted topics, even at a later compaction: results\n") {
+			t.Error(report)
+		}
+	}
+}
+
 func TestPromotionInPlaceKeepsOffsetsOnlyWithAllRecords(t *testing.T) {
 	t.Parallel()
 	const named, unused = "can process records again: billing, late", "database was not used"

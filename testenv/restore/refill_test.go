@@ -479,7 +479,7 @@ func TestRecoverNamesATrimThatOnlyTheDiskShows(t *testing.T) {
 	must(t, s.FS.Remove(testenv.DataDir+"/"+gateway.ControlFile))
 	s.Bucket = memory.New()
 	notes := fmt.Sprint(s.recoverWith(target, false).Notes)
-	if !strings.Contains(notes, "`strandline topic trim t/0 --to 1`") || strings.Contains(notes, "untrimmed") {
+	if !strings.Contains(notes, "`strandline topic trim t/0 --to 1 --yes`") || strings.Contains(notes, "untrimmed") {
 		t.Errorf("the notes are %s", notes)
 	}
 }

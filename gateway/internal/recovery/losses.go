@@ -344,7 +344,7 @@ func (s *Survey) noteRevertedTrim(e extent, start tiers.Offset) {
 	if len(held) > 0 && held[0].From < start || !slices.Equal(without(trimmed, e.served), trimmed) {
 		s.untrimmed = append(s.untrimmed, fmt.Sprintf("the records of %[1]s/%[2]d below offset %[3]d return, although "+
 			"the disk shows that they were trimmed or have expired; to remove them, run `strandline topic trim "+
-			"%[1]s/%[2]d --to %[3]d` before you start the consumers", e.topic, e.id.Index, start))
+			"%[1]s/%[2]d --to %[3]d --yes` before you start the consumers", e.topic, e.id.Index, start))
 	}
 }
 
