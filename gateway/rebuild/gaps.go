@@ -105,7 +105,7 @@ func (r *run) noteResumption(id tiers.PartitionID, p *control.Partition, end tie
 }
 
 // givenUp returns the offsets of a history whose loss the state records as accepted. If that record is
-// unreadable, it returns all offsets.
+// unreadable, it returns all offsets, and the report says so.
 func (r *run) givenUp(id tiers.PartitionID, gen tiers.HistoryGen) (ranges []seal.Range) {
 	i := slices.IndexFunc(r.state.Documents, func(d control.Document) bool { return d.Kind == acceptedloss.Kind })
 	if i < 0 {
@@ -113,6 +113,8 @@ func (r *run) givenUp(id tiers.PartitionID, gen tiers.HistoryGen) (ranges []seal
 	}
 	recorded, err := acceptedloss.Decode(r.state.Documents[i].Body)
 	if err != nil {
+		r.report.Note("released WAL objects are not searched for the lost records of %s-%d, so copy wal/data/ before you "+
+			"start the nodes: %v", r.topic(id.Topic).Name, id.Index, err)
 		return []seal.Range{{End: math.MaxInt64}}
 	}
 	for _, l := range recorded.Losses {

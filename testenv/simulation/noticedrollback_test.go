@@ -180,14 +180,18 @@ func TestAutomaticUncleanElectionAwaitsTheReplicasAfterARollback(t *testing.T) {
 	})
 }
 
+func (w *world) corruptAcceptedLosses() {
+	store := w.database.Load()
+	writer := control.DocumentWriter{Store: store, Session: checked(store.OpenSession(w.ctx, 9))(w)}
+	w.must(writer.Update(w.ctx, "accepted-losses", "", func([]byte) ([]byte, error) { return []byte("[]"), nil }))
+}
+
 func TestPlanNamesAnUnreadableRecordOfElections(t *testing.T) {
 	directed(t, func(w *world, a, b, c *machine) {
 		w.missNewest(settings{"diskless.enable": "true"}, b, a, b)
 		w.startInTurn(0, 1, 2)
 		w.stopNodes(a, b, c)
-		store := w.database.Load()
-		writer := control.DocumentWriter{Store: store, Session: checked(store.OpenSession(w.ctx, 9))(w)}
-		w.must(writer.Update(w.ctx, "accepted-losses", "", func([]byte) ([]byte, error) { return []byte("[]"), nil }))
+		w.corruptAcceptedLosses()
 		plan := w.applyRecover(recoverOn(c, nil))
 		w.must(containing(plan.Unknown, "that an election has found only on a node's disk"))
 		w.require(plan.Summary != "", "there is nothing to recover")

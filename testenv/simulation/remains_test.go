@@ -340,28 +340,65 @@ func TestAbortOutlastsTheFillingOfAGapBeforeItsMarker(t *testing.T) {
 	})
 }
 
-// The WAL supplies offsets 2 and 4. The first merge ends before the marker at offset 5, whose segment is too large.
+// recoverAbortInOneSnapshot leaves offsets 2, 3 and 4 in a segment each, and a large one from the marker at offset 5.
+// Only the first of those, which the WAL has supplied, shows that the transaction at offset 1 is aborted.
+func (w *world) recoverAbortInOneSnapshot(a *machine) *partition {
+	p, pr := w.createOn("t", settings{"diskless.enable": "true"}, a), w.patientProducer()
+	w.produce(p, "{}")
+	pr.begin(false, p)
+	w.produce(p, `{"deleted":true,"first corrupt":1}`, `{"deleted":true}`, `{"second corrupt":1}`)
+	w.endAt(p, pr, false, 5)
+	w.produce(p, fmt.Sprintf(`{"large":%q}`, strings.Repeat("x", 5000)))
+	a.upload(p)
+	w.loseReleased(p)
+	w.corruptObject("topics/", "first corrupt")
+	w.corruptObject("topics/", "second corrupt")
+	w.must(w.bucket.Delete(w.ctx, remote.MetaKey(w.rowEndingAt(p, 7))))
+	w.wantGapsAfterRebuild("[]")
+	w.passStatus(func(string) bool { return false })
+	w.wantCommitted(0, 2, 3, 4, 6)
+	return p
+}
+
 func TestMergeKeepsAnAbortWhoseMarkerFollowsIt(t *testing.T) {
 	directed(t, func(w *world, a, _, _ *machine) {
-		p, pr := w.createOn("t", settings{"diskless.enable": "true"}, a), w.patientProducer()
-		w.produce(p, "v0")
-		pr.begin(false, p)
-		w.produce(p, "first corrupt", "v3", "second corrupt")
-		w.endAt(p, pr, false, 5)
-		w.produce(p, strings.Repeat("large", 1000))
-		a.upload(p)
-		w.loseReleased(p)
-		w.corruptObject("topics/", "first corrupt")
-		w.corruptObject("topics/", "second corrupt")
-		w.must(w.bucket.Delete(w.ctx, remote.MetaKey(w.rowEndingAt(p, 7))))
-		w.wantGapsAfterRebuild("[]")
-		w.passStatus(func(string) bool { return false })
-		w.wantCommitted(0, 2, 3, 4, 6)
-		w.must(w.admin().AlterConfigs(w.ctx, "t", changesTo(settings{"segment.bytes": "4096"})))
+		p := w.recoverAbortInOneSnapshot(a)
+		w.must(a.configure(p, settings{"segment.bytes": "4096"}))
 		w.sleep(time.Second) // for the leader to apply it
 		merged := checked(w.admin().Merge(w.ctx, "t", 0))(w)
 		w.require(merged.SegmentsWritten > 0, "nothing was merged")
 		w.wantCommitted(0, 2, 3, 4, 6)
+	})
+}
+
+func TestDropRuleKeepsAnAbortWhoseMarkerFollowsIt(t *testing.T) {
+	directed(t, func(w *world, a, _, _ *machine) {
+		p := w.recoverAbortInOneSnapshot(a)
+		checked(w.admin().ResumeDeletion(w.ctx, admin.ResumeDeletion{All: true}))(w)
+		w.must(a.configure(p, settings{
+			"strandline.compaction.policy.uncompacted": "true", "strandline.compaction.policy.probation.ms": "0",
+			"strandline.compaction.policy.max.percent": "100", "strandline.compaction.rules": "- drop: value.deleted\n",
+		}))
+		w.sleep(time.Second) // for the leader to apply it
+		checked(w.admin().Compact(w.ctx, "t", 0))(w)
+		w.wantCommitted(0, 4, 6)
+	})
+}
+
+func TestRecoveryNamesTheReleasedWALObjectsThatItSkips(t *testing.T) {
+	directed(t, func(w *world, a, _, _ *machine) {
+		p := w.createOn("t", settings{"diskless.enable": "true"}, a)
+		w.uploadInThrees(p)
+		w.corruptAcceptedLosses()
+		w.stopWithRows()
+		w.loseSegment(w.rowEndingAt(p, 6))
+		w.wipeNodes(w.machines...)
+		const advice = "copy wal/data/ before you start the nodes"
+		dry := recoverOn(a, nil)
+		dry.dryRun = true
+		w.must(containing(w.applyRecover(dry).Unknown, advice))
+		w.dropDatabase()
+		w.must(containing(w.applyRecover(dry).Notes, advice))
 	})
 }
 

@@ -39,8 +39,9 @@ func (s *Survey) Findings(c Choice) *Plan {
 		p.Extend(&s.declined)
 	}
 	if c.Action != Refuse && s.undecoded != nil {
-		p.Unknown = append(p.Unknown, "the object-first records that an election has found only on a node's disk, "+
-			"because the database's record of that is unreadable: "+s.undecoded.Error())
+		p.Unknown = append(p.Unknown, "the object-first records that an election has found only on a node's disk, or "+
+			"that only released WAL objects have, so copy wal/data/ before you start the nodes; the database's record of "+
+			"elections and accepted losses is unreadable: "+s.undecoded.Error())
 	}
 	if c.Action != Refuse && s.mayHaveDiverged {
 		p.Notes = append(p.Notes, unknownRollbackNote)

@@ -94,9 +94,25 @@ func (l *Log) abortedTxn(h batch.Header) (local.AbortedTxn, bool) {
 	if !h.Transactional() {
 		return local.AbortedTxn{}, false
 	}
-	txns := l.Aborted[h.ProducerID]
-	i, _ := slices.BinarySearchFunc(txns, h.BaseOffset, func(t local.AbortedTxn, o tiers.Offset) int { return cmp.Compare(t.Last, o) })
-	if i == len(txns) || txns[i].First > h.BaseOffset {
+	return txnAt(l.Aborted[h.ProducerID], h.BaseOffset)
+}
+
+// abortedAcross reports whether an aborted transaction begins below an offset, and ends at or after it.
+func (l *Log) abortedAcross(at tiers.Offset) bool {
+	for _, txns := range l.Aborted {
+		if t, ok := txnAt(txns, at); ok && t.First < at {
+			return true
+		}
+	}
+	return false
+}
+
+// txnAt returns the one of a producer's transactions whose range has an offset.
+func txnAt(txns []local.AbortedTxn, at tiers.Offset) (local.AbortedTxn, bool) {
+	i, _ := slices.BinarySearchFunc(txns, at, func(t local.AbortedTxn, o tiers.Offset) int {
+		return cmp.Compare(t.Last, o)
+	})
+	if i == len(txns) || txns[i].First > at {
 		return local.AbortedTxn{}, false
 	}
 	return txns[i], true

@@ -28,6 +28,11 @@ func (r *Round) Groups(segmentBytes, window int64) (groups []Group) {
 				window > 0 && seg.MaxTimestamp/window != head.MaxTimestamp/window {
 				break
 			}
+			// An uncompacted log keeps aborted records. After a recovery, the producer snapshot that the group
+			// would drop here can have the only record of their abort (R26).
+			if r.log.Uncompacted && r.log.abortedAcross(seg.Base) {
+				break
+			}
 		}
 		if next-first > 1 || r.marks[first].changed() {
 			groups = append(groups, Group{first, next})
