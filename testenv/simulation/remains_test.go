@@ -150,8 +150,8 @@ func TestPlanNamesATruncatedSegment(t *testing.T) {
 		w.stopWithRows()
 		w.cutAt(w.rowEndingAt(p, 6), values[5])
 		w.wipeNodes(w.machines...)
-		unknown := strings.Join(w.applyRecover(recoverOn(a, nil)).Unknown, "\n")
-		w.require(strings.Contains(unknown, "[3,6), unless a disk has them, because their segment is truncated"), "%s", unknown)
+		plan := w.applyRecover(recoverOn(a, nil))
+		w.must(containing(plan.Unknown, "[3,6), unless a disk has them, because their segment is truncated"))
 	})
 }
 
