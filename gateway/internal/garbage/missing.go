@@ -39,9 +39,10 @@ func (m Missing) String() string {
 
 // livePartition is a partition that existed when the sweep began.
 type livePartition struct {
-	name tiers.TopicPartition
-	id   tiers.PartitionID
-	gen  tiers.HistoryGen
+	name  tiers.TopicPartition
+	id    tiers.PartitionID
+	gen   tiers.HistoryGen
+	start tiers.Offset
 
 	compared bool // its rows were compared with a listing, or that listing failed
 	suspects partition.Suspects
@@ -58,7 +59,7 @@ func (w *sweeper) readLive(ctx context.Context) error {
 		for _, p := range t.Partitions {
 			id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
 			name := tiers.TopicPartition{Topic: t.Name, Partition: p.Index}
-			w.live[remote.PartitionPrefix(id)] = &livePartition{name: name, id: id, gen: p.Gen}
+			w.live[remote.PartitionPrefix(id)] = &livePartition{name: name, id: id, gen: p.Gen, start: p.LogStart}
 		}
 	}
 	return err

@@ -21,7 +21,7 @@ import (
 //
 //   - it has exactly the form of a key that this cluster writes;
 //   - no row and no manifest of the trash has its segment ID, as read after the partition was listed completely;
-//   - no row of its history stands in for lost objects;
+//   - no row of its history stands in for lost objects, and no gap in the rows follows its base offset;
 //   - it is a day old by the store's clock, which agrees with the local one;
 //   - it was uploaded after this control database was created, rebuilt or given the bucket; and
 //   - the checks of deleter.Orphans have passed immediately before.

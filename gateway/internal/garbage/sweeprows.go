@@ -1,7 +1,9 @@
 package garbage
 
 import (
+	"cmp"
 	"context"
+	"math"
 	"slices"
 
 	"github.com/strandline-io/strandline/gateway/control"
@@ -35,13 +37,33 @@ func (r rowsOf) name(ctx context.Context, n remote.SegmentName) (bool, error) {
 		if err != nil {
 			return false, err
 		}
-		r.protects[n.Gen] = needed.Scope{Rows: rows, Trash: uses}.Protects()
-		// An operator may have put back the objects for which a row stands in, and only a recovery can tell.
-		if slices.ContainsFunc(rows, func(row tiers.RemoteSegment) bool { return row.Size == tiers.StandInSize }) {
-			r.protects[n.Gen] = func(tiers.RemoteSegment) bool { return true }
-		}
+		protects, lostBelow := needed.Scope{Rows: rows, Trash: uses}.Protects(), r.lostBelow(n, rows)
+		r.protects[n.Gen] = func(s tiers.RemoteSegment) bool { return s.Base < lostBelow || protects(s) }
 	}
 	return r.protects[n.Gen](n.Segment()), nil
+}
+
+// lostBelow returns the end of the last offsets that the rows of n's history lack, or 0. An operator may have put back
+// their objects, and only a recovery can tell.
+func (r rowsOf) lostBelow(n remote.SegmentName, rows []tiers.RemoteSegment) (end tiers.Offset) {
+	if slices.ContainsFunc(rows, func(row tiers.RemoteSegment) bool { return row.Size == tiers.StandInSize }) {
+		return math.MaxInt64
+	}
+	p := r.live[remote.PartitionPrefix(n.Partition)]
+	if p == nil || p.gen != n.Gen {
+		return 0
+	}
+	covered, byBase := p.start, func(a, b tiers.RemoteSegment) int { return cmp.Compare(a.Base, b.Base) }
+	for _, row := range slices.SortedFunc(slices.Values(rows), byBase) {
+		if row.State != tiers.CopyFinished {
+			continue
+		}
+		if row.Base > covered {
+			end = row.Base
+		}
+		covered = max(covered, row.End)
+	}
+	return end
 }
 
 // read returns the rows of a history. For a deleted topic, these are pending deletion.

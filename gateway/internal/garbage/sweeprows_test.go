@@ -2,10 +2,12 @@ package garbage
 
 import (
 	"context"
+	"slices"
 	"testing"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
@@ -82,6 +84,25 @@ func TestSweepKeepsWhatARowMayStandInFor(t *testing.T) {
 	a.put(remote.SegmentKey(putBack), 2*orphanAge)
 	a.put(remote.SegmentKey(a.segment(topic.ID, 1, 1)), 2*orphanAge)
 	if rep := a.sweep(SweepRequest{}); rep.Deleted != 1 || len(a.left()) != 1 {
+		t.Errorf("%s; left: %v", rep, a.left())
+	}
+}
+
+func TestSweepKeepsWhatMayFillAGap(t *testing.T) {
+	a := newAttic(t, memory.New())
+	defer a.gc.o.Cache.Close()
+	topic := a.topic("t", 1)
+	putBack, later, orphan := a.segment(topic.ID, 0, 1), a.segment(topic.ID, 0, 1), a.segment(topic.ID, 0, 1)
+	a.row(later, tiers.CopyFinished)
+	a.put(remote.SegmentKey(putBack), 2*orphanAge)
+	a.put(remote.SegmentKey(orphan), 2*orphanAge)
+	a.gc.o.Check = func(
+		context.Context, tiers.TopicPartition, tiers.PartitionID, partition.Suspects,
+	) (partition.Checked, error) {
+		return partition.Checked{}, nil
+	}
+	rep := a.sweep(SweepRequest{})
+	if !slices.Equal(a.left(), []string{remote.SegmentKey(putBack)}) {
 		t.Errorf("%s; left: %v", rep, a.left())
 	}
 }
