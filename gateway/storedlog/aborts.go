@@ -208,7 +208,30 @@ func (l *Log) openTxns() opentxn.Log {
 		}
 		return l.pieceAt(at)
 	}
-	return opentxn.Log{Bucket: l.Bucket, Meta: l.Meta, Find: find, Truth: l.history(), Scan: l.scan, Sealed: l.WAL != nil}
+	return opentxn.Log{Bucket: l.Bucket, Meta: l.Meta, Find: find, Truth: l.history()}
+}
+
+// withMarkers is openTxns for the searches for markers. They include the rest of the last chosen segment.
+func (l *Log) withMarkers(ctx context.Context) (opentxn.Log, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.searched == nil {
+		whole := &Log{Bucket: l.Bucket, Index: l.Index, Chosen: slices.Clone(l.Chosen), History: l.History, Truth: l.Truth}
+		if last := len(l.Chosen) - 1; l.Index == nil && l.Chosen[last].End < l.Chosen[last].Segment.End {
+			m, err := l.metaIfIntact(ctx, l.Chosen[last].Segment)
+			if err != nil {
+				return opentxn.Log{}, err
+			}
+			if m != nil {
+				whole.Chosen[last].End = l.servedEnd(m.Segment, l.Chosen[last].End)
+			}
+		}
+		l.searched = whole
+	}
+	log := l.openTxns()
+	log.Find, log.Scan, log.Sealed, log.Final = l.searched.pieceAt, l.searched.scan, l.WAL != nil, true
+	log.Abandoned = func(_, stop tiers.Offset) bool { return l.WAL == nil || stop < l.WALStart }
+	return log, nil
 }
 
 // scan visits the batches of the segments that overlap some offsets, up to the first gap.

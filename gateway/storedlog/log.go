@@ -60,6 +60,7 @@ type Log struct {
 	mu       sync.Mutex
 	markers  aborts // of all segments; nil until a transactional batch is read
 	leftOpen aborts // nil until abortedAtEnd is needed
+	searched *Log   // nil until withMarkers is needed
 }
 
 // Visitor receives a batch, which is valid only during the call. committed is false for markers and for

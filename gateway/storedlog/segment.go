@@ -76,8 +76,14 @@ func (l *Log) namedAborts(ctx context.Context, p remoteindex.Piece, m *remote.Se
 	if err != nil {
 		return nil, corrupt(remote.MetaKey(p.Segment), err)
 	}
-	named := opentxn.Named{Segment: m.Segment, Served: l.servedEnd(m.Segment, p.End), Index: txns, Snapshot: m.Producers}
-	txns, err = l.openTxns().Aborts(ctx, named, math.MaxInt64)
+	named := opentxn.Named{
+		Segment: m.Segment, From: p.From, Served: l.servedEnd(m.Segment, p.End), Index: txns, Snapshot: m.Producers,
+	}
+	log, err := l.withMarkers(ctx)
+	if err != nil {
+		return nil, err
+	}
+	txns, err = log.Aborts(ctx, named, math.MaxInt64)
 	return newAborts(txns), err
 }
 

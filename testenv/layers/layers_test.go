@@ -135,7 +135,7 @@ var arrows = map[string]string{
 	// The work of a partition that runs outside its loop. None of these may import tiers/partition.
 	"tiers/internal/catalog": "tiers/deleter " +
 		"tiers tiers/remote remoteindex tiers/internal/fault tiers/internal/jobs",
-	"tiers/internal/cleaner": "tiers/scanner " +
+	"tiers/internal/cleaner": "tiers/scanner tiers/opentxn " +
 		"tiers tiers/batch tiers/local tiers/remote plugins remoteindex " +
 		"tiers/internal/metrics tiers/internal/read tiers/internal/view tiers/selection",
 	"tiers/internal/fault":   "tiers tiers/remote",

@@ -288,17 +288,10 @@ func AbortedLater(snapshot []byte) (out []AbortedTxn) {
 	return out
 }
 
-// HasUndecided reports whether a producer snapshot has an open transaction that begins below an offset, and has no
-// recorded outcome.
-func HasUndecided(snapshot []byte, below tiers.Offset) bool {
+// HasOpen reports whether a producer snapshot has an open transaction that begins below an offset.
+func HasOpen(snapshot []byte, below tiers.Offset) bool {
 	entries, _ := decodeSnapshot(snapshot)
-	for i, e := range entries {
-		decided := i > 0 && entries[i-1].id == e.id && entries[i-1].isOutcome()
-		if 0 <= e.txnFirst && e.txnFirst < below && !decided {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(entries, func(e snapshotEntry) bool { return 0 <= e.txnFirst && e.txnFirst < below })
 }
 
 // DecodeTxnIndex parses the content of a .txnindex file.

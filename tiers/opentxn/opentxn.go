@@ -33,8 +33,12 @@ type Log struct {
 
 	// Scan visits the batches that overlap some offsets, in any tier. At a hole it fails if a repair may still fill
 	// that, and otherwise stops.
-	Scan   func(ctx context.Context, offsets local.Range, visit func(batch.Batch) error) error
-	Sealed bool // no election discards a marker of the last epoch
+	Scan func(ctx context.Context, offsets local.Range, visit func(batch.Batch) error) error
+	// Abandoned reports whether the transaction from first on counts as aborted, if Scan has stopped without its marker.
+	Abandoned func(first, stop tiers.Offset) bool
+	Scans     *Scans
+	Sealed    bool // no election discards a marker of the last epoch
+	Final     bool // no repair is awaited, so damaged records count as an accepted loss
 	// Removing means that the aborted records are about to be removed, so that every doubt about an abort is an error.
 	Removing bool
 }

@@ -16,6 +16,7 @@ import (
 // Named is what a segment names as aborted.
 type Named struct {
 	Segment  tiers.RemoteSegment
+	From     tiers.Offset       // the first of its offsets that the caller reads
 	Served   tiers.Offset       // where its records end in this log
 	Index    []local.AbortedTxn // entries of its transaction index
 	Snapshot []byte             // its producer snapshot, or nil
@@ -24,36 +25,35 @@ type Named struct {
 // Aborts returns what those aborts show in this log about the transactions that begin below end. One whose marker is
 // discarded ends before the discarded offsets, and has no LastStable.
 //
-// If a recovery has made the snapshot, it lacks outcomes, and the index of the segment with the marker may lack the
-// abort too, because a gap lay between them. The segment that has filled that gap then has the only record of it.
+// It adds the aborts of the transactions that the snapshot leaves without an outcome. If the log cannot show how one
+// has ended, the error is an UndecidedError.
 func (l Log) Aborts(ctx context.Context, n Named, end tiers.Offset) ([]local.AbortedTxn, error) {
 	out, err := l.named(ctx, n, end)
 	if err != nil {
 		return nil, err
 	}
-	for before := min(end, n.Served); n.Served == n.Segment.End && local.HasUndecided(n.Snapshot, before); {
-		next, ok := l.Find(n.Served)
-		if !ok {
-			break
+	leads, err := l.leads(ctx, n, end)
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range leads {
+		if slices.ContainsFunc(out, func(a local.AbortedTxn) bool {
+			return a.ProducerID == t.producer && a.First <= t.first && a.Last >= n.Served-1
+		}) {
+			continue
 		}
-		meta, err := l.Meta(ctx, next.Segment)
-		if fault.InObject(err) { // the lookup of its index deals with that
-			break
-		}
+		last, aborted, err := l.follow(ctx, t)
 		if err != nil {
-			return nil, err
+			return nil, UndecidedError{err, t.first}
 		}
-		n = Named{Segment: meta.Segment, Served: next.End, Snapshot: meta.Producers}
-		later, err := l.named(ctx, n, before)
-		if err != nil {
-			return nil, err
+		if aborted {
+			out = append(out, local.AbortedTxn{ProducerID: t.producer, First: t.first, Last: last})
 		}
-		out = append(out, later...)
 	}
 	return out, nil
 }
 
-// named is Aborts for one segment alone.
+// named is Aborts for those that the segment itself names.
 func (l Log) named(ctx context.Context, n Named, end tiers.Offset) (out []local.AbortedTxn, _ error) {
 	var producers *local.Producers
 	var outcomes []local.Outcome
@@ -100,18 +100,19 @@ func markerOf(p *local.Producers, o local.Outcome) plan.Marker {
 func (l Log) isOverruled(
 	ctx context.Context, t local.AbortedTxn, from tiers.Offset, verdict plan.MarkerVerdict,
 ) (bool, error) {
-	offsets := local.Range{From: from, To: verdict.OlderEnd}
+	offsets, wanted := local.Range{From: from, To: verdict.OlderEnd}, ending{t.ProducerID, math.MaxInt16, math.MaxInt64}
 	if verdict.Discarded {
-		met, err := l.search(ctx, t.ProducerID, offsets, math.MaxInt64)
+		met, _, err := l.search(ctx, wanted, offsets)
 		return met == metCommit, err
 	}
 	if offsets.To <= t.Last || l.Sealed && l.Truth.Lineage.EpochFor(t.Last) == l.Truth.Lineage.Last() {
 		return false, nil
 	}
 	// The marker's epoch is not recorded. It is nearly always in its place, which one read shows.
-	met, err := l.search(ctx, t.ProducerID, local.Range{From: t.Last, To: offsets.To}, t.Last)
+	wanted.last = t.Last
+	met, _, err := l.search(ctx, wanted, local.Range{From: t.Last, To: offsets.To})
 	if met == metCommit || met == metLater {
-		met, err = l.search(ctx, t.ProducerID, offsets, t.Last)
+		met, _, err = l.search(ctx, wanted, offsets)
 	}
 	if !l.Removing && fault.InObject(err) { // nothing suggests that the marker is discarded
 		return false, nil
@@ -125,27 +126,35 @@ type finding int
 
 const (
 	metNothing finding = iota
-	metAbort           // or an accepted loss, which counts as one
+	metAbort
+	metLoss // an accepted one, or records of a later producer epoch; either counts as an abort
 	metCommit
 	metLater // a batch after the last offset
 )
 
 var errFound = errors.New("the search has ended")
 
-// search looks among some offsets for a producer's first marker up to last.
-func (l Log) search(
-	ctx context.Context, producer int64, offsets local.Range, last tiers.Offset,
-) (met finding, _ error) {
-	if offsets.From >= offsets.To {
-		return metNothing, nil
+// ending is the first marker up to last of a producer whose transaction is at most of the given epoch.
+type ending struct {
+	producer int64
+	epoch    int16
+	last     tiers.Offset
+}
+
+// search looks for an ending among some offsets. It also returns where it has stopped.
+func (l Log) search(ctx context.Context, e ending, offsets local.Range) (met finding, stop tiers.Offset, _ error) {
+	if stop = offsets.From; stop >= offsets.To {
+		return metNothing, stop, nil
 	}
 	err := l.Scan(ctx, offsets, func(b batch.Batch) error {
+		stop = max(stop, b.BaseOffset)
 		switch {
-		case b.BaseOffset > last:
+		case b.BaseOffset > e.last:
 			met = metLater
-		case b.IsGap():
-			met = metAbort
-		case !b.Control() || b.ProducerID != producer:
+		case b.IsGap(), b.ProducerID == e.producer && !b.Control() && b.ProducerEpoch > e.epoch:
+			met = metLoss
+		case !b.Control() || b.ProducerID != e.producer:
+			stop = b.Next()
 			return nil
 		default:
 			commit, err := local.IsCommit(b.Bytes)
@@ -160,9 +169,9 @@ func (l Log) search(
 		return errFound
 	})
 	if errors.Is(err, errFound) {
-		return met, nil
+		return met, stop, nil
 	}
-	return metNothing, err
+	return metNothing, stop, err
 }
 
 // Recorded returns the producer snapshot of seg without the outcomes whose markers are discarded.

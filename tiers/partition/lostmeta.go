@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/internal/upload"
@@ -27,7 +28,7 @@ func ReplayRecords(
 }
 
 // resumeMeta is tailMeta for a local log that is empty or behind. If the metadata object is lost, the log still
-// resumes after tail, without producer state, so that the loss costs only that segment.
+// resumes after tail, so that the loss costs only that segment. Its records then show which transactions are open.
 func (s *state) resumeMeta(
 	o opening, bucket *uploads, tail tiers.RemoteSegment, why string,
 ) (*remote.SegmentMeta, error) {
@@ -42,6 +43,13 @@ func (s *state) resumeMeta(
 	if s.damage.AddRemote(tail, tiers.NoOffset, cause); err == nil {
 		return meta, nil
 	}
-	lineage := bucket.LineageBelow(tail)
-	return &remote.SegmentMeta{Lineage: lineage}, bucket.err
+	log := remoteindex.Truth{Lineage: bucket.LineageBelow(tail), Start: s.id.LogStart, Bound: tail.End}
+	if bucket.err != nil {
+		return nil, bucket.err
+	}
+	producers, err := s.producersBefore(o, log, tail.End)
+	if err != nil {
+		return nil, err
+	}
+	return &remote.SegmentMeta{Lineage: log.Lineage, Producers: producers.Snapshot()}, nil
 }

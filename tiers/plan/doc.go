@@ -87,10 +87,12 @@
 //     it replaces that log. If it cannot, an accepted loss sets the log aside
 //     (tiers/partition/onlycopies.go).
 //   - R26: A commit marker that an election has discarded exposes no record, and a discarded abort
-//     marker hides no committed one (markers.go, tiers/opentxn).
+//     marker hides no committed one. A transaction without a recorded outcome is followed to its
+//     marker (markers.go, tiers/opentxn).
 //   - R27: A rebuild keeps the intact batches of a damaged segment, and the records that released WAL
 //     objects have of a lost one, unless that could undo an erasure or an accepted loss
-//     (gateway/rebuild/damaged.go and salvage.go).
+//     (gateway/rebuild/damaged.go and salvage.go). A corrupt batch header displaces no other segment
+//     (lastbatch.go), and objects that are put back stay until a recovery uses them.
 //
 // Retention stops at records that are only on disk, because any remote segments after them are
 // newer. It first checks only the oldest segment and the total size, so checking an idle partition

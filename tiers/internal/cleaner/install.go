@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/opentxn"
 )
 
 // apply installs a round.
@@ -100,7 +102,12 @@ func (p *Pass) replace(ctx context.Context, units []Unit, size int64, fill batch
 		return err
 	}
 	defer out.Close()
-	aborted, err := fill(func(b []byte) error { return cmp.Or(out.Append(b), p.Host.Pace(ctx, len(b))) })
+	open := opentxn.Unended{}
+	aborted, err := fill(func(b []byte) error {
+		h, _ := batch.Parse(b) // Append reports the error
+		open.Add(h)
+		return cmp.Or(out.Append(b), p.Host.Pace(ctx, len(b)))
+	})
 	if err != nil {
 		return err
 	}
@@ -118,6 +125,8 @@ func (p *Pass) replace(ctx context.Context, units []Unit, size int64, fill batch
 		if f.Producers, err = p.Reader.ProducersAfter(ctx, last[len(last)-1]); err != nil {
 			return err
 		}
+		// If a recovery has made that snapshot after a gap, it lacks the transactions of the earlier sources (R26).
+		f.Producers = open.AddTo(f.Producers)
 	}
 	if err := p.Host.Install(ctx, out, f, old); err != nil {
 		return err

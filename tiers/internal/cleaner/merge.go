@@ -35,9 +35,9 @@ type Merged struct {
 // markers, whose outcomes only the producer snapshot of the preceding segment still has.
 var errAcceptedLoss = errors.New("the segment contains an accepted loss")
 
-// errOnlyOutcome keeps a segment out of merges whose producer snapshot has the only record of an abort. A recovery
-// leaves one where it has indexed the marker without the start of the transaction.
-var errOnlyOutcome = errors.New("only the segment's producer snapshot shows that a transaction was aborted")
+// errOnlyOutcome keeps a segment out of merges if readers need its producer snapshot to learn that a transaction is
+// aborted, or may be. A recovery leaves one where it has indexed the marker without the start of the transaction.
+var errOnlyOutcome = errors.New("only the segment's producer snapshot shows that a transaction may be aborted")
 
 // errArchived ends only the current run, because newer segments may still be readable.
 var errArchived = errors.New("a segment was not merged because it is archived or access is denied")
@@ -106,11 +106,16 @@ func (p *Pass) mergeRun(ctx context.Context, run []Unit) error {
 				if err != nil {
 					return nil, p.blame(s.Piece, err)
 				}
-				aborted, kept = append(aborted, txns...), s.opened.AbortedLater()
+				later, known, err := p.Reader.AbortedLater(ctx, s.Piece, s.opened)
+				if err != nil {
+					return nil, err
+				}
+				if !known {
+					return nil, &sourceError{s.Segment, errOnlyOutcome}
+				}
+				aborted, kept = append(aborted, txns...), later
 				for _, t := range kept {
-					if s.End == s.Segment.End {
-						recorded[t] = s.Segment
-					}
+					recorded[t] = s.Segment
 				}
 			}
 		}
@@ -120,12 +125,13 @@ func (p *Pass) mergeRun(ctx context.Context, run []Unit) error {
 
 // checkAborts returns a sourceError if a source has recorded an abort that the merged segment does not name.
 func checkAborts(recorded map[local.AbortedTxn]tiers.RemoteSegment, named []local.AbortedTxn) error {
-	byMarker := make(map[tiers.Offset]local.AbortedTxn, len(named))
+	byProducer := map[int64][]local.AbortedTxn{}
 	for _, t := range named {
-		byMarker[t.Last] = t
+		byProducer[t.ProducerID] = append(byProducer[t.ProducerID], t)
 	}
 	for t, source := range recorded {
-		if same, ok := byMarker[t.Last]; !ok || same.ProducerID != t.ProducerID || same.First > t.First {
+		covers := func(n local.AbortedTxn) bool { return n.First <= t.First && t.Last <= n.Last }
+		if !slices.ContainsFunc(byProducer[t.ProducerID], covers) {
 			return &sourceError{source, errOnlyOutcome}
 		}
 	}

@@ -36,6 +36,7 @@ func (rd *Reader) AbortedToRemove(
 
 func (l *lookup) run(ctx context.Context) ([]local.AbortedTxn, error) {
 	rd, v, from, end := l.Reader, l.v, l.from, l.end
+	l.markers = map[beginning]tiers.Offset{}
 	for p := range v.Index.Pieces(from, v.LocalReadStart(), v.Readable()) {
 		if err := l.addUnmarked(ctx, p); err != nil {
 			return nil, err
@@ -77,7 +78,14 @@ func (l *lookup) run(ctx context.Context) ([]local.AbortedTxn, error) {
 	if err := l.checkDecided(ctx); err != nil {
 		return nil, err
 	}
-	return rd.abortedInTail(v, l.found, from, end)
+	inTail, err := rd.abortedInTail(v, from, end)
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range inTail {
+		l.note(t, t.Last)
+	}
+	return mergeAborted(l.found), nil
 }
 
 // servedEnd returns the offset from which an election has discarded the records of p's segment, or else its end.
@@ -89,16 +97,14 @@ func servedEnd(v *view.View, p remoteindex.Piece) tiers.Offset {
 	return end
 }
 
-// abortedInTail adds the aborted transactions whose markers are on disk or in the WAL to found.
-func (rd *Reader) abortedInTail(
-	v *view.View, found []local.AbortedTxn, from, end tiers.Offset,
-) ([]local.AbortedTxn, error) {
+// abortedInTail returns the aborted transactions whose markers are on disk or in the WAL.
+func (rd *Reader) abortedInTail(v *view.View, from, end tiers.Offset) (found []local.AbortedTxn, _ error) {
 	if v.WAL != nil {
 		inWAL, err := v.WAL.Aborted(from, end, v.LocalLogEnd)
 		if errors.Is(err, wal.ErrPruned) || err != nil && v.LogEnd > v.LocalLogEnd {
 			return nil, tiers.E(tiers.Other, "read", rd.Place, "%w", err)
 		}
-		found = append(found, inWAL...)
+		found = inWAL
 	}
 	onDisk, err := v.Files.Aborted(from, end)
 	if err != nil {

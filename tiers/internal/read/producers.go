@@ -6,6 +6,7 @@ import (
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/internal/fault"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/opentxn"
@@ -27,10 +28,29 @@ func (rd *Reader) ProducersAfter(ctx context.Context, p remoteindex.Piece) ([]by
 	return rd.openTxns(v).Recorded(p.Segment, s.meta.Producers), nil
 }
 
+// AbortedLater returns the aborted transactions that have records in a piece of s, and no marker in that segment. known
+// is false if damage or a hole hides the outcome of one.
+func (rd *Reader) AbortedLater(
+	ctx context.Context, p remoteindex.Piece, s Segment,
+) (_ []local.AbortedTxn, known bool, _ error) {
+	v, drop := rd.Latest.Pin()
+	defer drop()
+	if v.Files == nil {
+		return nil, false, v.Err
+	}
+	aborts, err := rd.openTxns(v).Aborts(ctx, namedBy(v, p, s.meta.Producers), p.End)
+	if fault.InObject(err) {
+		return nil, false, nil
+	}
+	return aborts, true, err
+}
+
 // openTxns returns the Log of v, whose Scan needs v to be pinned.
 func (rd *Reader) openTxns(v *view.View) opentxn.Log {
 	log := opentxn.Cached(rd.Cache, v.Index, v.Whole())
-	log.Sealed = v.Sealed
+	log.Sealed, log.Scans = v.Sealed, &rd.scans
+	// The leader would hold back the last stable offset for a transaction that it knows to be open.
+	log.Abandoned = func(first, stop tiers.Offset) bool { return first < v.LastStable && stop >= v.HighWatermark }
 	log.Scan = func(ctx context.Context, offsets local.Range, visit func(batch.Batch) error) error {
 		return rd.scan(ctx, v, offsets, visit)
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/internal/repair"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/opentxn"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -56,6 +57,7 @@ type Reader struct {
 	Partition
 	audit      headerAudit
 	replays    replays
+	scans      opentxn.Scans
 	gapLogged  atomic.Int64                   // when a missing offset was last logged, in Unix nanoseconds
 	remoteOnly atomic.Pointer[remoteOnlySize] // cache of TotalBytes
 	rewritten  atomic.Pointer[rewriteSummary] // cache of rewrites

@@ -16,6 +16,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/internal/fault"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/opentxn"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -118,8 +119,9 @@ func (rd *Reader) readPiece(ctx context.Context, v *view.View, r Request, p remo
 		return res, found, nil
 	}
 	res.Aborted, abortsErr = rd.Aborted(ctx, v, r.From, NextAfter(res.Records, min(p.End, end)))
-	if undecided, ok := errors.AsType[undecidedError](abortsErr); ok && r.From < undecided.from && undecided.from < end {
-		return rd.readPiece(ctx, v, r, p, undecided.from)
+	undecided, ok := errors.AsType[opentxn.UndecidedError](abortsErr)
+	if ok && r.From < undecided.From && undecided.From < end {
+		return rd.readPiece(ctx, v, r, p, undecided.From)
 	}
 	return res, found, abortsErr
 }
@@ -273,9 +275,6 @@ func (s Segment) AbortedIn(from, end tiers.Offset) ([]local.AbortedTxn, error) {
 	txns, _, err := abortedIn(s.meta.TxnIndex, from, view.NoLimit, end)
 	return slices.DeleteFunc(txns, func(t local.AbortedTxn) bool { return t.Last >= end }), err
 }
-
-// AbortedLater returns the transactions that are open at the end of s, and whose aborts its snapshot records.
-func (s Segment) AbortedLater() []local.AbortedTxn { return local.AbortedLater(s.meta.Producers) }
 
 func (s Segment) filled(ctx context.Context, n, want int, pos int64, err error) error {
 	if n == want {

@@ -5,6 +5,7 @@ package read
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -16,14 +17,6 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// undecidedError means that the outcome of a transaction is unknown. The records before it can still be read.
-type undecidedError struct {
-	error
-	from tiers.Offset
-}
-
-func (e undecidedError) Unwrap() error { return e.error }
-
 // lookup is the progress of a search for the aborted transactions that overlap [from, end).
 type lookup struct {
 	*Reader
@@ -32,25 +25,49 @@ type lookup struct {
 	removing  bool
 
 	found    []local.AbortedTxn
-	holders  []Segment         // the segments that hold the range
-	last     remoteindex.Piece // the last piece that the search has passed
-	diverged bool              // it has passed a segment whose snapshot includes discarded records
-	decided  bool              // every transaction of the range is known to have a marker or an outcome
+	markers  map[beginning]tiers.Offset // the last one of each transaction in the passed indexes
+	holders  []Segment                  // the segments that hold the range
+	last     remoteindex.Piece          // the last piece that the search has passed
+	diverged bool                       // it has passed a segment whose snapshot includes discarded records
+	decided  bool                       // every transaction of the range is known to have a marker or an outcome
 }
+
+type beginning struct {
+	producer int64
+	first    tiers.Offset
+}
+
+func beginningOf(t local.AbortedTxn) beginning { return beginning{t.ProducerID, t.First} }
 
 func (l *lookup) pass(p remoteindex.Piece, served tiers.Offset) {
 	l.last, l.diverged = p, l.diverged || served < p.Segment.End
 }
 
+func namedBy(v *view.View, p remoteindex.Piece, snapshot []byte) opentxn.Named {
+	return opentxn.Named{Segment: p.Segment, From: p.From, Served: servedEnd(v, p), Snapshot: snapshot}
+}
+
 // add adds the aborts that a segment names, as far as they hold in the surviving history.
 func (l *lookup) add(ctx context.Context, p remoteindex.Piece, index []local.AbortedTxn, snapshot []byte) error {
-	named := opentxn.Named{Segment: p.Segment, Served: servedEnd(l.v, p), Index: index, Snapshot: snapshot}
+	named := namedBy(l.v, p, snapshot)
+	for _, t := range index {
+		if t.Last >= named.Served {
+			named.Index = append(named.Index, t)
+		} else {
+			l.noteMarked(t)
+		}
+	}
 	log := l.openTxns(l.v)
 	log.Removing = l.removing
 	aborts, err := log.Aborts(ctx, named, l.end)
 	if err == nil {
-		l.found = append(l.found, aborts...)
+		for _, t := range aborts {
+			l.note(t, named.Served)
+		}
 		return nil
+	}
+	if errors.As(err, new(opentxn.UndecidedError)) {
+		return err
 	}
 	first := l.end
 	for _, t := range slices.Concat(index, local.AbortedLater(snapshot)) {
@@ -58,7 +75,22 @@ func (l *lookup) add(ctx context.Context, p remoteindex.Piece, index []local.Abo
 			first = min(first, t.First)
 		}
 	}
-	return undecidedError{err, first}
+	return opentxn.UndecidedError{Err: err, From: first}
+}
+
+// note adds an abort whose transaction was still open just before an offset. An accepted loss may have given it an
+// earlier marker. The rest of it then counts as a transaction of its own, and not as a duplicate.
+func (l *lookup) note(t local.AbortedTxn, openAt tiers.Offset) {
+	if earlier, ok := l.markers[beginningOf(t)]; ok && earlier < min(openAt, t.Last) {
+		t.First = earlier + 1
+	}
+	l.found = append(l.found, t)
+}
+
+// noteMarked adds an abort whose marker is served. They come in the order of their markers.
+func (l *lookup) noteMarked(t local.AbortedTxn) {
+	l.note(t, t.Last)
+	l.markers[beginningOf(t)] = t.Last
 }
 
 // addUnmarked adds the transactions that an accepted loss aborts without markers, if p is one.
@@ -74,7 +106,7 @@ func (l *lookup) addUnmarked(ctx context.Context, p remoteindex.Piece) error {
 	s, err := l.OpenSegment(ctx, p.Segment)
 	if err != nil {
 		l.Damage.NoteRemoteRead(l.Latest, p, err)
-		return undecidedError{err, first}
+		return opentxn.UndecidedError{Err: err, From: first}
 	}
 	if !opentxn.IsUnmarkedLoss(p.Segment, s.meta.Producers) {
 		return nil
@@ -84,7 +116,7 @@ func (l *lookup) addUnmarked(ctx context.Context, p remoteindex.Piece) error {
 		err = state.Damage
 	}
 	if err != nil {
-		return undecidedError{err, first}
+		return opentxn.UndecidedError{Err: err, From: first}
 	}
 	for _, open := range state.AbortedBy(p.End) {
 		if open.OpenFrom < l.end {
@@ -95,14 +127,14 @@ func (l *lookup) addUnmarked(ctx context.Context, p remoteindex.Piece) error {
 }
 
 // checkOutcomes returns nil if the outcome of every transaction in the range is known, so that the index of the next
-// segment is not needed. Otherwise it returns cause, which is an undecidedError if earlier records can be read.
+// segment is not needed. Otherwise it returns cause, which is an UndecidedError if earlier records can be read.
 func (l *lookup) checkOutcomes(ctx context.Context, cause error) error {
 	first, err := l.firstUnknown(ctx)
 	switch {
 	case err != nil:
 		return cause
 	case first < l.end:
-		return undecidedError{cause, first}
+		return opentxn.UndecidedError{Err: cause, From: first}
 	}
 	return nil
 }
@@ -140,8 +172,9 @@ func (l *lookup) checkDecided(ctx context.Context) error {
 	if err != nil || first >= l.end {
 		return err
 	}
-	return undecidedError{tiers.E(tiers.StorageFailed, "read", l.Place, "the outcome of the transaction at offset %d "+
-		"is unknown, because the records from offset %d on are missing: see `strandline status`", first, l.last.End), first}
+	err = tiers.E(tiers.StorageFailed, "read", l.Place, "the outcome of the transaction at offset %d "+
+		"is unknown, because the records from offset %d on are missing: see `strandline status`", first, l.last.End)
+	return opentxn.UndecidedError{Err: err, From: first}
 }
 
 // firstUndecided returns where the first transaction begins that is open without an outcome at the end of one of the

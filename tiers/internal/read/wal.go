@@ -29,7 +29,7 @@ func (rd *Reader) readTail(ctx context.Context, v *view.View, r Request, from, e
 	r.Isolation = ReadUncommitted // the disk may lack the markers of its records
 	res, err := rd.readSealedTail(ctx, v, r, from, end)
 	if err == nil && committed && len(res.Records) > 0 {
-		res.Aborted, err = rd.abortedInTail(v, nil, from, NextAfter(res.Records, end))
+		res.Aborted, err = rd.abortedInTail(v, from, NextAfter(res.Records, end))
 	}
 	return res, err
 }
