@@ -5,6 +5,7 @@ package rebuild
 // them are a gap. The damaged objects stay until the sweep.
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"math"
@@ -66,7 +67,7 @@ func (r *run) keepIntactBatches(ctx context.Context, t *control.Topic, found *to
 
 // split adds the parts of f that have offsets which no other segment has.
 func (r *run) split(ctx context.Context, t *control.Topic, found *topicFinds, f *finding) error {
-	left, err := r.readRemains(ctx, f)
+	left, err := r.readRemains(ctx, found, f)
 	if err != nil || len(left.parts) == 0 {
 		return err
 	}
@@ -131,7 +132,7 @@ type remains struct {
 }
 
 // readRemains reads the records object of f.
-func (r *run) readRemains(ctx context.Context, f *finding) (left remains, _ error) {
+func (r *run) readRemains(ctx context.Context, found *topicFinds, f *finding) (left remains, _ error) {
 	seg, key := f.segment, remote.SegmentKey(f.segment)
 	if f.described != nil {
 		seg = *f.described
@@ -146,7 +147,16 @@ func (r *run) readRemains(ctx context.Context, f *finding) (left remains, _ erro
 	}
 	seg.Size = f.logSize
 	var end int64 // of the last part
+	var unchecked error
+	last := lastBatch{end: seg.Base}
 	err := local.SalvageAt(scanner.New(ctx, r.bucket, seg, nil), seg.Size, offsets, func(h batch.Header, pos int64) {
+		last.add(h)
+		if !left.knownEnd && pos == end && pos+h.Size() == seg.Size {
+			var ok bool
+			if ok, unchecked = r.isInPlace(ctx, found, f, last); !ok {
+				return
+			}
+		}
 		switch epoch := h.LeaderEpoch; { // no checksum covers it
 		case left.knownEnd && epoch != seg.Epochs.EpochFor(h.BaseOffset):
 			return
@@ -165,7 +175,7 @@ func (r *run) readRemains(ctx context.Context, f *finding) (left remains, _ erro
 		end = pos + h.Size()
 	})
 	left.whole, left.intactEnd = seg, end == seg.Size
-	return left, err
+	return left, cmp.Or(err, unchecked)
 }
 
 // storePart copies the records of a part to their own key.

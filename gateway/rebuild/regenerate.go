@@ -36,9 +36,18 @@ func (r *run) regenerateMetadata(ctx context.Context, finds []*topicFinds) error
 		})
 		// A segment needs its predecessor's producers, and a rewrite is smaller than its source.
 		slices.SortFunc(bare, func(a, b *finding) int { return cmp.Or(byBase(a, b), cmp.Compare(b.bare, a.bare)) })
-		for _, f := range bare {
-			g := regeneration{run: r, topic: t, target: f, others: found.finishedBeside(f)}
-			if err := g.regenerate(ctx); err != nil && !scanner.IsDamage(err) {
+		var again []*finding
+		for i, f := range bare {
+			if err := r.regenerateWhole(ctx, found, f); err != nil {
+				return err
+			}
+			// It can be compared only with the overlapping segments that have their metadata back.
+			if f.scanned && !f.valid && i+1 < len(bare) {
+				again = append(again, f)
+			}
+		}
+		for _, f := range again {
+			if err := r.regenerateWhole(ctx, found, f); err != nil {
 				return err
 			}
 		}
@@ -49,10 +58,20 @@ func (r *run) regenerateMetadata(ctx context.Context, finds []*topicFinds) error
 	return nil
 }
 
+// regenerateWhole leaves f unchanged if its records are damaged.
+func (r *run) regenerateWhole(ctx context.Context, found *topicFinds, f *finding) error {
+	g := regeneration{run: r, topic: r.topic(found.id), found: found, target: f, others: found.finishedBeside(f)}
+	if err := g.regenerate(ctx); !scanner.IsDamage(err) {
+		return err
+	}
+	return nil
+}
+
 // regeneration restores the metadata of one segment.
 type regeneration struct {
 	*run
 	topic   *control.Topic
+	found   *topicFinds
 	target  *finding
 	others  []*finding                 // the finished segments of the same log
 	batches map[tiers.Offset]batchSize // of target, by last offset
@@ -81,12 +100,19 @@ func (g *regeneration) regenerate(ctx context.Context) error {
 		return err
 	}
 	seg.Size, g.batches, g.crcs = f.bare, map[tiers.Offset]batchSize{}, map[tiers.Offset]uint32{}
+	last := lastBatch{end: seg.Base}
 	m, err := partition.ReplayRecords(ctx, g.records(), seg, producers, func(h batch.Header) {
+		last.add(h)
 		g.batches[h.Last()], g.crcs[h.Last()] = batchSize{int64(h.Count), h.Size()}, h.CRC
 		if known := overlapping[logPosition{h.Next(), h.LeaderEpoch}]; known != nil {
 			*producers = *known
 		}
 	})
+	if err == nil && f.rowState != tiers.CopyFinished && !g.isPart() {
+		if ok, err := g.isInPlace(ctx, g.found, f, last); !ok {
+			return err
+		}
+	}
 	f.scanned = err == nil && f.rowState != tiers.CopyFinished
 	if err != nil || m.Segment.End <= g.topic.Partitions[seg.Partition.Index].LogStart {
 		return err
