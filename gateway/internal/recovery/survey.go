@@ -387,8 +387,9 @@ func (s *Survey) inspectCopy(ctx context.Context, b remote.Bucket, found *survey
 		}
 	}
 	refilled := s.site.BackupURL != "" && c.State != Round && (c.State == Bare || c.Age == compare.Older)
-	if (c.State == Live && c.Age == compare.Same || refilled) && s.Database == DatabaseUsable && !c.Unlisted {
-		why, err := s.findUnlisted(ctx, found, !refilled)
+	notNewer := c.State == Live && (c.Age == compare.Same || c.Age == compare.Older)
+	if (notNewer || refilled) && s.Database == DatabaseUsable && !c.Unlisted {
+		why, err := s.findUnlisted(ctx, found, !refilled && c.Age == compare.Same)
 		if err != nil {
 			return c, err
 		}

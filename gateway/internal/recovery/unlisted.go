@@ -16,8 +16,10 @@ import (
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/plan"
 	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/scanner"
 )
 
 // shortfall is what the rows of a partition lack, and the segments that may supply it.
@@ -31,13 +33,17 @@ type shortfall struct {
 	// the last can reach into the log, and the trash may have many.
 	first string
 	keys  []string
+	// bare has the records objects that lack both a row and a metadata object. Their ends are unknown.
+	bare      []tiers.RemoteSegment
+	rewritten bool // a rebuild uses no part of a damaged one (CMP-K14)
 }
 
 // findUnlisted describes a segment that only a rebuild makes readable, or returns "". Unless the bucket is current,
-// a take-over replaces its incomplete segments.
+// a take-over replaces its incomplete segments. It needs a disk or a backup for those with aborted transactions.
 func (s *Survey) findUnlisted(ctx context.Context, b *surveyed, current bool) (string, error) {
 	partitions, served := partitionsOf(s.state), map[tiers.PartitionID][]seal.Range{}
 	needed := map[tiers.SegmentID]bool{} // has every row
+	aborts := map[tiers.SegmentID]bool{}
 	replaceable, err := s.replaceableRows(ctx, b)
 	if err != nil {
 		return "", err
@@ -46,6 +52,9 @@ func (s *Survey) findUnlisted(ctx context.Context, b *surveyed, current bool) (s
 		p := partitions[row.Partition]
 		live := row.State == tiers.CopyFinished && row.Gen == p.Gen && row.End > p.LogStart
 		needed[row.ID] = live
+		if row.HasAborted && s.site.BackupURL == "" {
+			aborts[row.ID] = true
+		}
 		if live && row.Size != tiers.StandInSize && !replaceable(row) {
 			served[row.Partition] = extend(served[row.Partition], seal.Range{From: row.Base, End: row.End})
 		}
@@ -57,19 +66,22 @@ func (s *Survey) findUnlisted(ctx context.Context, b *surveyed, current bool) (s
 	if err != nil {
 		return "", err
 	}
-	bare, stored := map[tiers.SegmentID]string{}, storedSegments{}
+	bare, stored := map[tiers.SegmentID]tiers.RemoteSegment{}, storedSegments{}
 	err = b.eachSegment(ctx, func(name remote.SegmentName, o remote.Object) {
 		key := o.Key
 		if partitions[name.Partition].Seal.Sealed() {
 			stored.add(name, o)
 		}
 		if !name.Meta { // the records sort before their metadata object
-			bare[name.ID] = key
+			seg := name.Segment()
+			seg.Size = o.Size
+			bare[name.ID] = seg
 			return
 		}
 		_, listed := needed[name.ID] // also while its upload or its deletion is under way
+		_, complete := bare[name.ID]
 		switch l := lacking[name.Partition]; {
-		case listed || bare[name.ID] == "" || l == nil || l.gen != name.Gen:
+		case listed || !complete || l == nil || l.gen != name.Gen:
 		case name.Base < l.start:
 			l.first = key
 		default:
@@ -80,15 +92,22 @@ func (s *Survey) findUnlisted(ctx context.Context, b *surveyed, current bool) (s
 	if err != nil {
 		return "", err
 	}
+	for id, seg := range bare {
+		_, listed := needed[id]
+		if l := lacking[seg.Partition]; !listed && l != nil && l.gen == seg.Gen {
+			l.bare = append(l.bare, seg)
+		}
+	}
 	switch n, err := s.countUnlisted(ctx, b, lacking); {
 	case err != nil:
 		return "", err
 	case n > 0:
 		return "it lacks " + human.Count(n, "segment") + " of the bucket", nil
 	}
-	for id, key := range bare {
-		if needed[id] && current && !s.marked { // a take-over has yet to replace such objects
-			return "it has the row of " + key + ", whose metadata object is lost", nil
+	replacing := !current || s.marked && s.lostDisks() == "" // a take-over has yet to replace such objects
+	for id, seg := range bare {
+		if needed[id] && (!replacing || aborts[id]) {
+			return "it has the row of " + remote.SegmentKey(seg) + ", whose metadata object is lost", nil
 		}
 	}
 	if current && !s.marked {
@@ -128,6 +147,7 @@ func (s *Survey) shortfalls(served map[tiers.PartitionID][]seal.Range) (map[tier
 		for _, p := range t.Partitions {
 			id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
 			l, log := &shortfall{gen: p.Gen, start: p.LogStart}, seal.Range{From: p.LogStart, End: s.uploaded[id]}
+			l.rewritten = isRewritten(t.Configs)
 			if tail := tails[id]; tail.Gen == p.Gen && tail.End > max(log.From, log.End) {
 				l.tail = tail
 			}
@@ -154,7 +174,7 @@ func (s *Survey) countUnlisted(
 		if l.first != "" {
 			l.keys = append(l.keys, l.first)
 		}
-		if len(l.keys) > 0 {
+		if len(l.keys)+len(l.bare) > 0 {
 			rows[id] = nil
 		}
 	}
@@ -186,8 +206,41 @@ func (s *Survey) countUnlisted(
 				n++
 			}
 		}
+		for _, seg := range lacking[id].bare {
+			supplies, err := lacking[id].suppliedByRecords(ctx, b, seg, newest)
+			if err != nil {
+				return 0, unreachable(b.url, err)
+			}
+			if supplies {
+				n++
+			}
+		}
 	}
 	return n, nil
+}
+
+// suppliedByRecords is suppliedBy for the intact batches of a segment without metadata.
+func (l *shortfall) suppliedByRecords(
+	ctx context.Context, b remote.Bucket, seg tiers.RemoteSegment, newest *remote.SegmentMeta,
+) (supplies bool, _ error) {
+	// Beyond the uploads, it is the leftover of an interrupted one.
+	lost := shortfall{tail: l.tail}
+	lost.gaps = slices.DeleteFunc(slices.Clone(l.gaps), func(g seal.Range) bool { return g.End == math.MaxInt64 })
+	if seg.Base >= l.tail.End && !slices.ContainsFunc(lost.gaps, func(g seal.Range) bool { return seg.Base < g.End }) {
+		return false, nil
+	}
+	var intact int64
+	offsets := local.Range{From: seg.Base, To: seg.Base + math.MaxInt32}
+	err := local.SalvageAt(scanner.New(ctx, b, seg, nil), seg.Size, offsets, func(h batch.Header, _ int64) {
+		epochs := tiers.Lineage{{Epoch: h.LeaderEpoch, Start: h.BaseOffset}}
+		one := tiers.RemoteSegment{Base: h.BaseOffset, End: h.Next(), Epochs: epochs}
+		supplies = supplies || lost.suppliedBy(&remote.SegmentMeta{Segment: one, Lineage: epochs}, newest)
+		intact += h.Size()
+	})
+	if scanner.IsDamage(err) {
+		return false, nil
+	}
+	return supplies && (intact == seg.Size || !l.rewritten), err
 }
 
 // suppliedBy reports whether a segment has lacking records that the newest listed one, which may be nil, has not
