@@ -171,6 +171,7 @@ stories:
 	$(TEST) -count=1 -timeout 6h -v -run '^TestUndoneTrims$$' ./testenv/simulation -fresh -seeds $(STORIES)
 	$(TEST) -count=1 -timeout 6h -v -run '^TestOutdatedDisks$$' ./testenv/simulation -fresh -seeds $(STORIES)
 	$(TEST) -count=1 -timeout 6h -v -run '^TestDiscardedMarkers$$' ./testenv/simulation -fresh -seeds $(STORIES)
+	$(TEST) -count=1 -timeout 6h -v -run '^TestRefilledGaps$$' ./testenv/simulation -fresh -seeds $(STORIES)
 	$(TEST) -count=1 -timeout 6h -v -run '^TestRestoredMachines$$' ./testenv/simulation -fresh -seeds $(STORIES)
 
 # Each mutant needs a build and a test run, so running all of them is slow.

@@ -51,6 +51,23 @@ type loggedRecord struct {
 }
 
 func (s *markerStory) play() {
+	s.writeThroughElections()
+	records := s.finish()
+	s.check(records)
+	s.leader.evictAll(s.log)
+	s.check(records)
+	if s.draw.oneIn(3) {
+		s.merge()
+		s.check(records)
+	}
+	if s.draw.oneIn(4) {
+		s.restoreFromTrash(records)
+	} else {
+		s.loseAndAccept(records)
+	}
+}
+
+func (s *markerStory) writeThroughElections() {
 	log, first := s.beginAtOffset1(true, s.leader, s.other)
 	s.log = log
 	s.producers = []*txnProducer{first, s.patientProducerOf("other"), s.patientProducerOf("third")}[:2+s.draw.below(2)]
@@ -70,30 +87,26 @@ func (s *markerStory) play() {
 		}
 		s.changeReplicas()
 	}
+}
+
+// finish ends the open transactions, uploads the log and returns its records.
+func (s *markerStory) finish() []loggedRecord {
+	s.endAll()
+	for range 2 { // the last segment is never lost
+		s.produce(s.log, "last")
+		s.uploadAll(s.log, s.view().LogEnd)
+	}
+	s.segments()
+	return s.records()
+}
+
+func (s *markerStory) endAll() {
 	for _, pr := range s.producers {
 		if s.open[pr] {
 			s.end(pr)
 		}
 	}
 	s.awaitOrphans()
-	for range 2 { // the last segment is never lost
-		s.produce(s.log, "last")
-		s.uploadAll(s.log, s.view().LogEnd)
-	}
-	records := s.records()
-	s.segments()
-	s.check(records)
-	s.leader.evictAll(s.log)
-	s.check(records)
-	if s.draw.oneIn(3) {
-		s.merge()
-		s.check(records)
-	}
-	if s.draw.oneIn(4) {
-		s.restoreFromTrash(records)
-	} else {
-		s.loseAndAccept(records)
-	}
 }
 
 func (s *markerStory) view() *owner.View { return s.awaitLeader(s.log).View() }
@@ -149,7 +162,7 @@ func (s *markerStory) write(pr *txnProducer) {
 func (s *markerStory) step() {
 	switch pr := pick(s.draw, s.producers); s.draw.below(7) {
 	case 0:
-		s.produce(s.log, "plain")
+		s.produce(s.log, `{"deleted":true}`)
 	case 1, 2:
 		s.write(pr)
 	case 3, 4:

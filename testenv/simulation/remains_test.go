@@ -101,6 +101,42 @@ func TestRecoveryKeepsTheIntactBatchesOfASegmentWithoutMetadata(t *testing.T) {
 	}
 }
 
+// The last batch of the second segment seems to be in the third, at its end, beyond the log, or of a later leader.
+func TestCorruptLastHeaderReplacesNoSegment(t *testing.T) {
+	for _, policy := range []string{"delete", "compact"} {
+		for _, wrong := range []batch.Header{
+			{BaseOffset: 6}, {BaseOffset: 8}, {BaseOffset: 1 << 24}, {BaseOffset: 5, LeaderEpoch: 256},
+		} {
+			directed(t, func(w *world, a, _, _ *machine) {
+				p := w.createOn("t", settings{"cleanup.policy": policy, "strandline.merge": "never"}, a)
+				for i := range 9 {
+					w.connect(p).write(keyed(fmt.Sprint(i), "v"))
+					if i%3 == 2 {
+						a.upload(p)
+					}
+				}
+				w.crashRunning()
+				row := w.rowEndingAt(p, 6)
+				content, _ := w.bucket.Bytes(remote.SegmentKey(row))
+				content = bytes.Clone(content)
+				batch.Stamp(content[endOfBatch(w, content, 4):], wrong.BaseOffset, wrong.LeaderEpoch)
+				w.putObject(remote.SegmentKey(row), content)
+				w.loseMetadata(p, 6, 9)
+				w.wantGapsAfterRebuild("[{5 6}]")
+				w.passStatus(func(string) bool { return true })
+				w.wantCommitted(0, 1, 2, 3, 4, 6, 7, 8)
+			})
+		}
+	}
+}
+
+// loseMetadata deletes the metadata objects of the segments that end at the given offsets.
+func (w *world) loseMetadata(p *partition, ends ...tiers.Offset) {
+	for _, end := range ends {
+		w.must(w.bucket.Delete(w.ctx, remote.MetaKey(w.rowEndingAt(p, end))))
+	}
+}
+
 // cutAt truncates a segment within the batch of a value.
 func (w *world) cutAt(row tiers.RemoteSegment, value string) {
 	content, _ := w.bucket.Bytes(remote.SegmentKey(row))
@@ -315,73 +351,6 @@ func TestRecoveryCompletesATruncatedSegmentFromReleasedWALObjects(t *testing.T) 
 		w.equal(recovered(), "")
 		w.passStatus(func(string) bool { return false })
 		w.wantValues(p, values...)
-	})
-}
-
-// The WAL supplies offset 2, and the segment with the marker at offset 3 has never seen the transaction at offset 1.
-func TestAbortOutlastsTheFillingOfAGapBeforeItsMarker(t *testing.T) {
-	directed(t, func(w *world, a, _, _ *machine) {
-		p, pr := w.createOn("t", settings{"diskless.enable": "true"}, a), w.patientProducer()
-		w.produce(p, "v0")
-		pr.begin(false, p)
-		w.produce(p, "corrupt value")
-		w.endAt(p, pr, false, 3)
-		w.produce(p, "v4")
-		a.upload(p)
-		w.loseReleased(p)
-		w.corruptObject("topics/", "corrupt value")
-		w.must(w.bucket.Delete(w.ctx, remote.MetaKey(w.rowEndingAt(p, 5))))
-		w.wantGapsAfterRebuild("[]")
-		w.passStatus(func(string) bool { return false })
-		w.wantCommitted(0, 2, 4)
-		w.wantRestored(0, 2, 4)
-		checked(w.admin().Merge(w.ctx, "t", 0))(w)
-		w.wantCommitted(0, 2, 4)
-	})
-}
-
-// recoverAbortInOneSnapshot leaves offsets 2, 3 and 4 in a segment each, and a large one from the marker at offset 5.
-// Only the first of those, which the WAL has supplied, shows that the transaction at offset 1 is aborted.
-func (w *world) recoverAbortInOneSnapshot(a *machine) *partition {
-	p, pr := w.createOn("t", settings{"diskless.enable": "true"}, a), w.patientProducer()
-	w.produce(p, "{}")
-	pr.begin(false, p)
-	w.produce(p, `{"deleted":true,"first corrupt":1}`, `{"deleted":true}`, `{"second corrupt":1}`)
-	w.endAt(p, pr, false, 5)
-	w.produce(p, fmt.Sprintf(`{"large":%q}`, strings.Repeat("x", 5000)))
-	a.upload(p)
-	w.loseReleased(p)
-	w.corruptObject("topics/", "first corrupt")
-	w.corruptObject("topics/", "second corrupt")
-	w.must(w.bucket.Delete(w.ctx, remote.MetaKey(w.rowEndingAt(p, 7))))
-	w.wantGapsAfterRebuild("[]")
-	w.passStatus(func(string) bool { return false })
-	w.wantCommitted(0, 2, 3, 4, 6)
-	return p
-}
-
-func TestMergeKeepsAnAbortWhoseMarkerFollowsIt(t *testing.T) {
-	directed(t, func(w *world, a, _, _ *machine) {
-		p := w.recoverAbortInOneSnapshot(a)
-		w.must(a.configure(p, settings{"segment.bytes": "4096"}))
-		w.sleep(time.Second) // for the leader to apply it
-		merged := checked(w.admin().Merge(w.ctx, "t", 0))(w)
-		w.require(merged.SegmentsWritten > 0, "nothing was merged")
-		w.wantCommitted(0, 2, 3, 4, 6)
-	})
-}
-
-func TestDropRuleKeepsAnAbortWhoseMarkerFollowsIt(t *testing.T) {
-	directed(t, func(w *world, a, _, _ *machine) {
-		p := w.recoverAbortInOneSnapshot(a)
-		checked(w.admin().ResumeDeletion(w.ctx, admin.ResumeDeletion{All: true}))(w)
-		w.must(a.configure(p, settings{
-			"strandline.compaction.policy.uncompacted": "true", "strandline.compaction.policy.probation.ms": "0",
-			"strandline.compaction.policy.max.percent": "100", "strandline.compaction.rules": "- drop: value.deleted\n",
-		}))
-		w.sleep(time.Second) // for the leader to apply it
-		checked(w.admin().Compact(w.ctx, "t", 0))(w)
-		w.wantCommitted(0, 4, 6)
 	})
 }
 
