@@ -17,6 +17,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/scanner"
 )
@@ -48,6 +49,9 @@ func (r *run) keepIntactBatches(ctx context.Context, t *control.Topic, found *to
 	if r.reader != nil { // a Reading has only what the bucket stores
 		return nil
 	}
+	if err := r.checkSourcesOfParts(ctx, found); err != nil {
+		return err
+	}
 	damaged := slices.DeleteFunc(slices.Clone(found.segments), func(f *finding) bool {
 		// Without a finished row, it may be the source of an erasure (CMP-K14).
 		outdated := f.rowState != tiers.CopyFinished && t.Configs[control.Rewritten] != ""
@@ -60,6 +64,31 @@ func (r *run) keepIntactBatches(ctx context.Context, t *control.Topic, found *to
 		}
 		if err := r.split(ctx, t, found, f); err != nil && !scanner.IsDamage(err) {
 			return err
+		}
+	}
+	return nil
+}
+
+// checkSourcesOfParts reads the segments that an earlier rebuild has split, and that look complete again. If only the
+// metadata object was put back, such a segment must not take the place of its parts.
+func (r *run) checkSourcesOfParts(ctx context.Context, found *topicFinds) error {
+	parts := slices.DeleteFunc(slices.Clone(found.segments), func(f *finding) bool {
+		return !f.valid || uuid.UUID(f.segment.ID).Version() != partVersion
+	})
+	for _, f := range found.segments {
+		s := f.segment
+		if !f.valid || f.row || !slices.ContainsFunc(parts, func(p *finding) bool {
+			return s.Base <= p.segment.Base && p.segment.End <= s.End && p.segment.ID == partID(s.ID, p.segment.Base)
+		}) {
+			continue
+		}
+		m, err := partition.ScanRecords(ctx, r.records(), s, func(batch.Header) {})
+		if err != nil && !scanner.IsDamage(err) {
+			return err
+		}
+		if err != nil || m.Segment.CRC32C != s.CRC32C {
+			f.valid, f.verified, f.corrupt, f.described = false, false, true, new(s)
+			f.problem = "the checksum of the records object does not match its metadata"
 		}
 	}
 	return nil
@@ -116,6 +145,9 @@ func (r *run) split(ctx context.Context, t *control.Topic, found *topicFinds, f 
 	}
 	return nil
 }
+
+// partVersion is the UUID version of a partID. Other segments have random IDs.
+const partVersion = 5
 
 // partID is the same in every rebuild, so that a repeated one finds what an earlier one has stored.
 func partID(whole tiers.SegmentID, base tiers.Offset) tiers.SegmentID {

@@ -229,7 +229,7 @@ func (l *Log) withMarkers(ctx context.Context) (opentxn.Log, error) {
 		l.searched = whole
 	}
 	log := l.openTxns()
-	log.Find, log.Scan, log.Sealed, log.Final = l.searched.pieceAt, l.searched.scan, l.WAL != nil, true
+	log.Find, log.Scan, log.Sealed = l.searched.pieceAt, l.searched.scan, l.WAL != nil
 	log.Abandoned = func(_, stop tiers.Offset) bool { return l.WAL == nil || stop < l.WALStart }
 	return log, nil
 }

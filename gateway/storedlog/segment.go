@@ -44,9 +44,14 @@ func (l *Log) readPiece(ctx context.Context, p remoteindex.Piece, visit func(bat
 		return err
 	}
 	seg, own := p.Segment, aborts{}
+	var undecided opentxn.UndecidedError
 	if m != nil {
 		seg.Size = m.Segment.Size
-		own, err = l.namedAborts(ctx, p, m)
+		own, err = l.namedAborts(ctx, p, m, math.MaxInt64)
+		if first, ok := errors.AsType[opentxn.UndecidedError](err); ok { // the earlier batches can be read
+			undecided = first
+			own, err = l.namedAborts(ctx, p, m, first.From)
+		}
 	} else if l.Index == nil && len(l.History.Lineage) == 0 { // see gapAfter
 		own, err = l.abortedAtEnd(ctx)
 	}
@@ -57,6 +62,9 @@ func (l *Log) readPiece(ctx context.Context, p remoteindex.Piece, visit func(bat
 	err = scanner.New(ctx, l.Bucket, seg, m).Batches(func(b batch.Batch) error {
 		if b.BaseOffset >= p.End {
 			return errPieceEnds
+		}
+		if undecided.Err != nil && b.BaseOffset >= max(undecided.From, p.From) && b.Transactional() && !b.Control() {
+			return undecided
 		}
 		next = b.Next()
 		return visit(b, own)
@@ -70,8 +78,10 @@ func (l *Log) readPiece(ctx context.Context, p remoteindex.Piece, visit func(bat
 	return err
 }
 
-// namedAborts returns the aborts that the metadata of a piece names, as far as they hold in this log.
-func (l *Log) namedAborts(ctx context.Context, p remoteindex.Piece, m *remote.SegmentMeta) (aborts, error) {
+// namedAborts returns the aborts that the metadata of a piece shows for the transactions that begin below end.
+func (l *Log) namedAborts(
+	ctx context.Context, p remoteindex.Piece, m *remote.SegmentMeta, end tiers.Offset,
+) (aborts, error) {
 	txns, err := local.DecodeTxnIndex(m.TxnIndex)
 	if err != nil {
 		return nil, corrupt(remote.MetaKey(p.Segment), err)
@@ -83,7 +93,7 @@ func (l *Log) namedAborts(ctx context.Context, p remoteindex.Piece, m *remote.Se
 	if err != nil {
 		return nil, err
 	}
-	txns, err = log.Aborts(ctx, named, math.MaxInt64)
+	txns, err = log.Aborts(ctx, named, end)
 	return newAborts(txns), err
 }
 

@@ -4,6 +4,7 @@ package simulation
 // filled, from the WAL or by objects that are put back.
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"github.com/strandline-io/strandline/gateway"
 	admin "github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -35,6 +37,52 @@ func TestRecoverFindsRecordsThatArePutBackWithoutMetadata(t *testing.T) {
 		w.crashRunning()
 		w.equal(w.applyRecover(recoverOn(a, nil)).Action, "start") // the damaged object has nothing more to give
 		w.startNodes(w.machines...)
+		w.acceptLossOf(p, values, 4)
+	})
+}
+
+func TestRecoverUsesOriginalMetadataThatIsPutBack(t *testing.T) {
+	directed(t, func(w *world, a, _, _ *machine) {
+		p, pr := w.beginAtOffset1(true, a)
+		a.rollOwn()
+		w.endAt(p, pr, true, 2)
+		w.uploadAll(p, 3)
+		w.crashRunning()
+		key, before := remote.MetaKey(w.rowEndingAt(p, 2)), w.bucket.Clone()
+		w.loseMetadata(p, 2)
+		w.wantGapsAfterRebuild("[]")
+		w.stopWithRows()
+		w.putBackFrom(before, key)
+		w.recoverAndStartAll(a)
+		w.passStatus(func(string) bool { return false })
+		w.wantCommitted(0, 1)
+	})
+}
+
+func TestRecoverRepeatsNoRebuildForATruncatedSegment(t *testing.T) {
+	directed(t, func(w *world, a, _, _ *machine) {
+		p := w.createOn("t", settings{"strandline.merge": "never"}, a)
+		values := w.uploadInThrees(p)
+		w.crashRunning()
+		w.cutAt(w.rowEndingAt(p, 6), values[5])
+		w.wantGapsAfterRebuild("[{5 6}]")
+		w.stopWithRows()
+		w.equal(w.applyRecover(recoverOn(a, nil)).Action, "start")
+	})
+}
+
+func TestMetadataThatIsPutBackDisplacesNoIntactBatches(t *testing.T) {
+	directed(t, func(w *world, a, _, _ *machine) {
+		p := w.createOn("t", settings{"strandline.merge": "never"}, a)
+		values := w.uploadInThrees(p)
+		w.crashRunning()
+		key, before := remote.MetaKey(w.rowEndingAt(p, 6)), w.bucket.Clone()
+		w.corruptObject("topics/", values[4])
+		w.loseMetadata(p, 6)
+		w.wantGapsAfterRebuild("[{4 5}]")
+		w.stopWithRows()
+		w.putBackFrom(before, key)
+		w.wantGapsAfterRebuild("[{4 5}]")
 		w.acceptLossOf(p, values, 4)
 	})
 }
@@ -177,6 +225,28 @@ func TestRebuildUsesAnOverlappingSegmentThatIsPutBack(t *testing.T) {
 		w.loseMetadata(p, 4)
 		w.putBackFrom(before, remote.SegmentKey(row))
 		w.wantGapsAfterRebuild("[]")
+	})
+}
+
+// The corrupt batch at offset 2 could be the marker of the transaction at offset 1.
+func TestRestoreStopsAtATransactionWhoseMarkerIsBehindDamage(t *testing.T) {
+	directed(t, func(w *world, a, _, _ *machine) {
+		p, pr := w.beginAtOffset1(true, a)
+		a.rollOwn()
+		w.produce(p, "corrupt value")
+		w.endAt(p, pr, true, 3)
+		w.uploadAll(p, 4)
+		w.crashRunning()
+		w.loseMetadata(p, 2)
+		w.wantGapsAfterRebuild("[]")
+		w.corruptObject("topics/", "corrupt value")
+		var read []tiers.Offset
+		err := w.storedLog(w.bucket.Clone()).Read(w.ctx, 0, 2, func(b batch.Batch, _ bool) error {
+			read = append(read, b.BaseOffset)
+			return nil
+		})
+		w.require(errors.Is(err, remote.ErrChecksum), "the read returned %v", err)
+		w.equal(read, []tiers.Offset{0})
 	})
 }
 

@@ -8,11 +8,10 @@ package opentxn
 import (
 	"cmp"
 	"context"
-	"maps"
 	"math"
 	"slices"
-	"sync"
 
+	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/internal/fault"
@@ -37,8 +36,17 @@ type lead struct {
 
 // leads returns the transactions that begin below end, and that n leaves open without an outcome, oldest first.
 func (l Log) leads(ctx context.Context, n Named, end tiers.Offset) (out []lead, _ error) {
-	switch {
-	case n.Served < n.Segment.End && local.HasTransactions(n.Snapshot): // the snapshot is of a discarded end
+	diverged := n.Served < n.Segment.End // its snapshot is of a discarded end
+	if diverged && !local.HasTransactions(n.Snapshot) || !diverged && !local.HasOpen(n.Snapshot, end) {
+		return nil, nil
+	}
+	var writers map[int64]bool
+	if l.Writers != nil {
+		if writers = l.Writers(); len(writers) == 0 {
+			return nil, nil
+		}
+	}
+	if diverged {
 		open, err := l.openAtServedEnd(ctx, n)
 		if err != nil {
 			return nil, err
@@ -48,7 +56,7 @@ func (l Log) leads(ctx context.Context, n Named, end tiers.Offset) (out []lead, 
 				out = append(out, lead{transaction{producer, t.first.BaseOffset}, t.first.ProducerEpoch, n.Served})
 			}
 		}
-	case local.HasOpen(n.Snapshot, end):
+	} else {
 		state := l.judged(n.Segment, n.Snapshot)
 		for _, p := range state.Undecided() {
 			t := transaction{p.ID, p.OpenFrom}
@@ -56,128 +64,93 @@ func (l Log) leads(ctx context.Context, n Named, end tiers.Offset) (out []lead, 
 		}
 	}
 	slices.SortFunc(out, func(a, b lead) int { return cmp.Compare(a.first, b.first) })
-	return slices.DeleteFunc(out, func(t lead) bool { return t.first >= end }), nil
+	unread := func(t lead) bool { return t.first >= end || writers != nil && !writers[t.producer] }
+	return slices.DeleteFunc(out, unread), nil
 }
 
 // openAtServedEnd returns the transactions that have records in the served part of n and no marker there.
 // If that part is damaged, a read relies on the indexes, so that its intact batches are still served.
 func (l Log) openAtServedEnd(ctx context.Context, n Named) (Unended, error) {
-	key := scanKey{segment: n.Segment.ID, from: n.From, end: n.Served}
+	key, from := scanKey{segment: n.Segment.ID, lead: lead{from: n.Served}}, n.From
 	if l.Scans != nil { // one scan serves all reads
-		key.from = n.Segment.Base
+		from = max(n.Segment.Base, l.Truth.Start)
 	}
-	done := l.Scans.resume(key, max(key.from, l.Truth.Start))
+	done := l.resume(key, from)
 	err := l.Scan(ctx, local.Range{From: done.next, To: n.Served}, func(b batch.Batch) error {
 		done.open.Add(b.Header)
 		done.next = b.Next()
 		return nil
 	})
-	l.Scans.save(key, done)
+	l.save(key, done)
 	if !l.Removing && fault.InObject(err) {
 		return nil, nil
 	}
 	return done.open, err
 }
 
-// follow reports whether a transaction is aborted, and if so, where it ends.
-func (l Log) follow(ctx context.Context, t lead) (last tiers.Offset, aborted bool, _ error) {
-	wanted := ending{t.producer, t.epoch, math.MaxInt64}
-	for at := t.from; ; {
+// follow reports whether a transaction that a segment leaves open is aborted, and if so, where it ends.
+func (l Log) follow(ctx context.Context, seg tiers.SegmentID, t lead) (last tiers.Offset, aborted bool, _ error) {
+	key, wanted := scanKey{seg, t}, ending{t.producer, t.epoch, math.MaxInt64}
+	at := l.resume(key, t.from).next
+	defer func() { l.save(key, scanned{next: at}) }()
+	for {
 		p, uploaded := l.Find(at)
-		if !uploaded {
-			met, stop, err := l.search(ctx, wanted, local.Range{From: at, To: math.MaxInt64})
-			if met == metNothing {
-				return stop - 1, err == nil && l.Abandoned(t.first, stop), err
+		if uploaded {
+			open, err := l.stillOpen(ctx, p, t.producer, at)
+			if err != nil || open.decided {
+				return open.last, open.aborted, err
 			}
-			return met.lastBefore(stop)
-		}
-		meta, err := l.Meta(ctx, p.Segment)
-		if err != nil && !fault.InObject(err) {
-			return 0, false, err
-		}
-		// A snapshot in which the transaction is still open saves the scan, and may have an outcome without a marker.
-		if err == nil && p.End == p.Segment.End {
-			state := l.judged(meta.Segment, meta.Producers)
-			if s, _ := state.State(t.producer); 0 <= s.OpenFrom && s.OpenFrom < at {
-				aborts, err := l.named(ctx, Named{Segment: meta.Segment, Served: p.End, Snapshot: meta.Producers}, at)
-				if i := slices.IndexFunc(aborts, func(a local.AbortedTxn) bool { return a.ProducerID == s.ID }); i >= 0 {
-					return aborts[i].Last, true, nil
-				}
-				if err != nil || s.Committed {
-					return 0, false, err
-				}
-				at = max(p.End, state.openUntil[transaction{s.ID, s.OpenFrom}])
+			if open.until > at {
+				at = open.until
 				continue
 			}
+		} else {
+			p.End = math.MaxInt64
 		}
-		key := scanKey{p.Segment.ID, wanted, at, p.End}
-		done := l.Scans.resume(key, at)
-		met, stop, err := l.search(ctx, wanted, local.Range{From: done.next, To: p.End})
-		l.Scans.save(key, scanned{next: stop})
-		if l.Final && fault.InObject(err) {
-			met = metLoss
-		} else if err != nil {
+		met, stop, err := l.search(ctx, wanted, local.Range{From: at, To: p.End})
+		at = stop
+		switch {
+		case err != nil:
 			return 0, false, err
-		}
-		if met != metNothing {
-			return met.lastBefore(stop)
+		case met == metLoss:
+			return stop - 1, true, nil
+		case met != metNothing:
+			return stop, met == metAbort, nil
+		case !uploaded:
+			return stop - 1, l.Abandoned(t.first, stop), nil
+		case 0 < l.ScanEnd && l.ScanEnd < p.End:
+			return 0, false, tiers.E(tiers.NotLeader, "read", "",
+				"the marker of the transaction at offset %d is not known to be committed yet", t.first)
 		}
 		at = p.End
 	}
 }
 
-// lastBefore returns the results of follow for a search that has stopped at an offset.
-func (f finding) lastBefore(stop tiers.Offset) (last tiers.Offset, aborted bool, _ error) {
-	if f == metLoss {
-		stop--
-	}
-	return stop, f != metCommit, nil
+// recorded is what a later snapshot shows about a transaction.
+type recorded struct {
+	until            tiers.Offset // it has no marker below this offset
+	decided, aborted bool
+	last             tiers.Offset // if it is aborted
 }
 
-// Scans remembers how far segments were searched, so that no fetch repeats the work of an earlier one, even if that has
-// timed out. Segments never change. The zero value is ready, and a nil one remembers nothing.
-type Scans struct {
-	mu   sync.Mutex
-	done map[scanKey]scanned
-}
-
-// maxScans bounds the memory of a Scans.
-const maxScans = 1024
-
-type scanKey struct {
-	segment   tiers.SegmentID
-	wanted    ending // zero for openAtServedEnd
-	from, end tiers.Offset
-}
-
-type scanned struct {
-	next tiers.Offset
-	open Unended
-}
-
-// resume returns the caller's own copy of the progress of a scan that needs the offsets from the given one on.
-func (s *Scans) resume(key scanKey, from tiers.Offset) scanned {
-	own := scanned{next: from, open: Unended{}}
-	if s == nil {
-		return own
+// stillOpen asks the snapshot of a piece about the transaction that a producer has open at an offset of that piece.
+// The answer saves a scan, and may be an outcome whose marker is lost.
+func (l Log) stillOpen(ctx context.Context, p remoteindex.Piece, producer int64, at tiers.Offset) (recorded, error) {
+	meta, err := l.Meta(ctx, p.Segment)
+	if fault.InObject(err) || err == nil && p.End < p.Segment.End {
+		return recorded{}, nil
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if done := s.done[key]; done.next > from {
-		own.next = done.next
-		maps.Copy(own.open, done.open)
+	if err != nil {
+		return recorded{}, err
 	}
-	return own
-}
-
-func (s *Scans) save(key scanKey, done scanned) {
-	if s == nil {
-		return
+	state := l.judged(meta.Segment, meta.Producers)
+	s, _ := state.State(producer)
+	if s.OpenFrom == tiers.NoOffset || s.OpenFrom >= at {
+		return recorded{}, nil
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.done == nil || len(s.done) >= maxScans {
-		s.done = map[scanKey]scanned{}
+	aborts, err := l.named(ctx, Named{Segment: meta.Segment, Served: p.End, Snapshot: meta.Producers}, at)
+	if i := slices.IndexFunc(aborts, func(a local.AbortedTxn) bool { return a.ProducerID == producer }); i >= 0 {
+		return recorded{decided: true, aborted: true, last: aborts[i].Last}, nil
 	}
-	s.done[key] = done
+	return recorded{until: max(p.End, state.openUntil[transaction{producer, s.OpenFrom}]), decided: s.Committed}, err
 }

@@ -33,12 +33,14 @@ type Log struct {
 
 	// Scan visits the batches that overlap some offsets, in any tier. At a hole it fails if a repair may still fill
 	// that, and otherwise stops.
-	Scan func(ctx context.Context, offsets local.Range, visit func(batch.Batch) error) error
+	Scan    func(ctx context.Context, offsets local.Range, visit func(batch.Batch) error) error
+	ScanEnd tiers.Offset // where Scan stops without an error, unless it is 0
 	// Abandoned reports whether the transaction from first on counts as aborted, if Scan has stopped without its marker.
 	Abandoned func(first, stop tiers.Offset) bool
-	Scans     *Scans
-	Sealed    bool // no election discards a marker of the last epoch
-	Final     bool // no repair is awaited, so damaged records count as an accepted loss
+	// Writers, unless it is nil, returns the producers whose transactional records the caller reads.
+	Writers func() map[int64]bool
+	Scans   *Scans
+	Sealed  bool // no election discards a marker of the last epoch
 	// Removing means that the aborted records are about to be removed, so that every doubt about an abort is an error.
 	Removing bool
 }

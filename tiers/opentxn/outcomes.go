@@ -42,7 +42,7 @@ func (l Log) Aborts(ctx context.Context, n Named, end tiers.Offset) ([]local.Abo
 		}) {
 			continue
 		}
-		last, aborted, err := l.follow(ctx, t)
+		last, aborted, err := l.follow(ctx, n.Segment.ID, t)
 		if err != nil {
 			return nil, UndecidedError{err, t.first}
 		}

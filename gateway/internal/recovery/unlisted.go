@@ -29,21 +29,25 @@ type shortfall struct {
 	gaps  []seal.Range
 	tail  promotion.Tail // the last upload, if an earlier recovery has missed it
 
-	// The metadata objects of the complete segments that have no row. Of those that begin below the log start, only
-	// the last can reach into the log, and the trash may have many.
-	first string
-	keys  []string
-	// bare has the records objects that lack both a row and a metadata object. Their ends are unknown.
-	bare      []tiers.RemoteSegment
+	// The segments that have no row, as far as a listing describes them. Of the complete ones that begin below the log
+	// start, only the last can reach into the log, and the trash may have many.
+	first    *tiers.RemoteSegment
+	unlisted []tiers.RemoteSegment
+
 	rewritten bool // a rebuild uses no part of a damaged one (CMP-K14)
+}
+
+// listedRow is what findUnlisted keeps of every row.
+type listedRow struct {
+	live, hasAborted bool
+	metaSize         int32
 }
 
 // findUnlisted describes a segment that only a rebuild makes readable, or returns "". Unless the bucket is current,
 // a take-over replaces its incomplete segments. It needs a disk or a backup for those with aborted transactions.
 func (s *Survey) findUnlisted(ctx context.Context, b *surveyed, current bool) (string, error) {
 	partitions, served := partitionsOf(s.state), map[tiers.PartitionID][]seal.Range{}
-	needed := map[tiers.SegmentID]bool{} // has every row
-	aborts := map[tiers.SegmentID]bool{}
+	rows := map[tiers.SegmentID]listedRow{}
 	replaceable, err := s.replaceableRows(ctx, b)
 	if err != nil {
 		return "", err
@@ -51,10 +55,7 @@ func (s *Survey) findUnlisted(ctx context.Context, b *surveyed, current bool) (s
 	err = s.eachRow(ctx, func(row tiers.RemoteSegment) {
 		p := partitions[row.Partition]
 		live := row.State == tiers.CopyFinished && row.Gen == p.Gen && row.End > p.LogStart
-		needed[row.ID] = live
-		if row.HasAborted && s.site.BackupURL == "" {
-			aborts[row.ID] = true
-		}
+		rows[row.ID] = listedRow{live, row.HasAborted, int32(row.MetaSize)}
 		if live && row.Size != tiers.StandInSize && !replaceable(row) {
 			served[row.Partition] = extend(served[row.Partition], seal.Range{From: row.Base, End: row.End})
 		}
@@ -67,8 +68,8 @@ func (s *Survey) findUnlisted(ctx context.Context, b *surveyed, current bool) (s
 		return "", err
 	}
 	bare, stored := map[tiers.SegmentID]tiers.RemoteSegment{}, storedSegments{}
+	var resized []tiers.RemoteSegment // their metadata objects seem to differ from their rows
 	err = b.eachSegment(ctx, func(name remote.SegmentName, o remote.Object) {
-		key := o.Key
 		if partitions[name.Partition].Seal.Sealed() {
 			stored.add(name, o)
 		}
@@ -78,14 +79,16 @@ func (s *Survey) findUnlisted(ctx context.Context, b *surveyed, current bool) (s
 			bare[name.ID] = seg
 			return
 		}
-		_, listed := needed[name.ID] // also while its upload or its deletion is under way
-		_, complete := bare[name.ID]
+		row, listed := rows[name.ID] // also while its upload or its deletion is under way
+		seg, complete := bare[name.ID]
 		switch l := lacking[name.Partition]; {
+		case complete && row.live && row.metaSize > 0 && int64(row.metaSize) != o.Size:
+			resized = append(resized, seg)
 		case listed || !complete || l == nil || l.gen != name.Gen:
 		case name.Base < l.start:
-			l.first = key
+			l.first = new(seg)
 		default:
-			l.keys = append(l.keys, key)
+			l.unlisted = append(l.unlisted, seg)
 		}
 		delete(bare, name.ID)
 	})
@@ -93,9 +96,9 @@ func (s *Survey) findUnlisted(ctx context.Context, b *surveyed, current bool) (s
 		return "", err
 	}
 	for id, seg := range bare {
-		_, listed := needed[id]
+		_, listed := rows[id]
 		if l := lacking[seg.Partition]; !listed && l != nil && l.gen == seg.Gen {
-			l.bare = append(l.bare, seg)
+			l.unlisted = append(l.unlisted, seg)
 		}
 	}
 	switch n, err := s.countUnlisted(ctx, b, lacking); {
@@ -105,9 +108,23 @@ func (s *Survey) findUnlisted(ctx context.Context, b *surveyed, current bool) (s
 		return "it lacks " + human.Count(n, "segment") + " of the bucket", nil
 	}
 	replacing := !current || s.marked && s.lostDisks() == "" // a take-over has yet to replace such objects
+	needsRebuild := func(row listedRow) bool {
+		return row.live && (!replacing || row.hasAborted && s.site.BackupURL == "")
+	}
 	for id, seg := range bare {
-		if needed[id] && (!replacing || aborts[id]) {
+		if needsRebuild(rows[id]) {
 			return "it has the row of " + remote.SegmentKey(seg) + ", whose metadata object is lost", nil
+		}
+	}
+	for _, seg := range resized { // such as the original of a regenerated one
+		if !needsRebuild(rows[seg.ID]) {
+			continue
+		}
+		switch o, err := b.Stat(ctx, remote.MetaKey(seg)); { // no checksum covers a listing
+		case err != nil && !scanner.IsDamage(err):
+			return "", unreachable(b.url, err)
+		case o.Size != int64(rows[seg.ID].metaSize):
+			return "it has the row of " + remote.SegmentKey(seg) + ", whose metadata object was replaced", nil
 		}
 	}
 	if current && !s.marked {
@@ -171,10 +188,10 @@ func (s *Survey) countUnlisted(
 ) (n int, _ error) {
 	rows := map[tiers.PartitionID][]tiers.RemoteSegment{}
 	for id, l := range lacking {
-		if l.first != "" {
-			l.keys = append(l.keys, l.first)
+		if l.first != nil {
+			l.unlisted = append(l.unlisted, *l.first)
 		}
-		if len(l.keys)+len(l.bare) > 0 {
+		if len(l.unlisted) > 0 {
 			rows[id] = nil
 		}
 	}
@@ -197,19 +214,10 @@ func (s *Survey) countUnlisted(
 				return 0, err
 			}
 		}
-		for _, key := range lacking[id].keys {
-			m, err := b.readMeta(ctx, key)
+		for _, seg := range lacking[id].unlisted {
+			supplies, err := lacking[id].suppliedByObjects(ctx, b, seg, newest)
 			if err != nil {
 				return 0, err
-			}
-			if m != nil && lacking[id].suppliedBy(m, newest) {
-				n++
-			}
-		}
-		for _, seg := range lacking[id].bare {
-			supplies, err := lacking[id].suppliedByRecords(ctx, b, seg, newest)
-			if err != nil {
-				return 0, unreachable(b.url, err)
 			}
 			if supplies {
 				n++
@@ -219,7 +227,19 @@ func (s *Survey) countUnlisted(
 	return n, nil
 }
 
-// suppliedByRecords is suppliedBy for the intact batches of a segment without metadata.
+// suppliedByObjects is suppliedBy for a segment that may be truncated or lack its metadata.
+func (l *shortfall) suppliedByObjects(
+	ctx context.Context, b *surveyed, seg tiers.RemoteSegment, newest *remote.SegmentMeta,
+) (bool, error) {
+	m, err := b.readMeta(ctx, remote.MetaKey(seg))
+	if err != nil || m != nil && m.Segment.Size == seg.Size {
+		return err == nil && l.suppliedBy(m, newest), err
+	}
+	supplies, err := l.suppliedByRecords(ctx, b, seg, newest)
+	return supplies, unreachable(b.url, err)
+}
+
+// suppliedByRecords is suppliedBy for the intact batches of a damaged segment.
 func (l *shortfall) suppliedByRecords(
 	ctx context.Context, b remote.Bucket, seg tiers.RemoteSegment, newest *remote.SegmentMeta,
 ) (supplies bool, _ error) {
@@ -230,17 +250,22 @@ func (l *shortfall) suppliedByRecords(
 		return false, nil
 	}
 	var intact int64
+	var last batch.Header
 	offsets := local.Range{From: seg.Base, To: seg.Base + math.MaxInt32}
 	err := local.SalvageAt(scanner.New(ctx, b, seg, nil), seg.Size, offsets, func(h batch.Header, _ int64) {
 		epochs := tiers.Lineage{{Epoch: h.LeaderEpoch, Start: h.BaseOffset}}
 		one := tiers.RemoteSegment{Base: h.BaseOffset, End: h.Next(), Epochs: epochs}
 		supplies = supplies || lost.suppliedBy(&remote.SegmentMeta{Segment: one, Lineage: epochs}, newest)
-		intact += h.Size()
+		intact, last = intact+h.Size(), h
 	})
 	if scanner.IsDamage(err) {
 		return false, nil
 	}
-	return supplies && (intact == seg.Size || !l.rewritten), err
+	endsInGap := slices.ContainsFunc(lost.gaps, func(g seal.Range) bool {
+		return g.From < last.Next() && last.Next() <= g.End
+	})
+	whole := intact == seg.Size && last.LeaderEpoch <= seg.CopierEpoch && (endsInGap || last.Next() == l.tail.End)
+	return supplies && (whole || !l.rewritten), err
 }
 
 // suppliedBy reports whether a segment has lacking records that the newest listed one, which may be nil, has not

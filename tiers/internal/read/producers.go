@@ -38,7 +38,9 @@ func (rd *Reader) AbortedLater(
 	if v.Files == nil {
 		return nil, false, v.Err
 	}
-	aborts, err := rd.openTxns(v).Aborts(ctx, namedBy(v, p, s.meta.Producers), p.End)
+	log := rd.openTxns(v)
+	log.Removing = true // a merge drops the snapshot of s
+	aborts, err := log.Aborts(ctx, namedBy(v, p, s.meta.Producers), p.End)
 	if fault.InObject(err) {
 		return nil, false, nil
 	}
@@ -48,7 +50,7 @@ func (rd *Reader) AbortedLater(
 // openTxns returns the Log of v, whose Scan needs v to be pinned.
 func (rd *Reader) openTxns(v *view.View) opentxn.Log {
 	log := opentxn.Cached(rd.Cache, v.Index, v.Whole())
-	log.Sealed, log.Scans = v.Sealed, &rd.scans
+	log.Sealed, log.Scans, log.ScanEnd = v.Sealed, &rd.scans, v.HighWatermark
 	// The leader would hold back the last stable offset for a transaction that it knows to be open.
 	log.Abandoned = func(first, stop tiers.Offset) bool { return first < v.LastStable && stop >= v.HighWatermark }
 	log.Scan = func(ctx context.Context, offsets local.Range, visit func(batch.Batch) error) error {

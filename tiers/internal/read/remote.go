@@ -118,7 +118,8 @@ func (rd *Reader) readPiece(ctx context.Context, v *view.View, r Request, p remo
 	if !needsAborted {
 		return res, found, nil
 	}
-	res.Aborted, abortsErr = rd.Aborted(ctx, v, r.From, NextAfter(res.Records, min(p.End, end)))
+	aborts := lookup{Reader: rd, v: v, from: r.From, end: NextAfter(res.Records, min(p.End, end)), records: res.Records}
+	res.Aborted, abortsErr = aborts.run(ctx)
 	undecided, ok := errors.AsType[opentxn.UndecidedError](abortsErr)
 	if ok && r.From < undecided.From && undecided.From < end {
 		return rd.readPiece(ctx, v, r, p, undecided.From)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/opentxn"
@@ -23,6 +24,7 @@ type lookup struct {
 	v         *view.View
 	from, end tiers.Offset
 	removing  bool
+	records   []byte // those of the range, if the caller has read them
 
 	found    []local.AbortedTxn
 	markers  map[beginning]tiers.Offset // the last one of each transaction in the passed indexes
@@ -59,6 +61,9 @@ func (l *lookup) add(ctx context.Context, p remoteindex.Piece, index []local.Abo
 	}
 	log := l.openTxns(l.v)
 	log.Removing = l.removing
+	if l.records != nil {
+		log.Writers = l.writers
+	}
 	aborts, err := log.Aborts(ctx, named, l.end)
 	if err == nil {
 		for _, t := range aborts {
@@ -76,6 +81,17 @@ func (l *lookup) add(ctx context.Context, p remoteindex.Piece, index []local.Abo
 		}
 	}
 	return opentxn.UndecidedError{Err: err, From: first}
+}
+
+// writers returns the producers that have transactional records in the range.
+func (l *lookup) writers() map[int64]bool {
+	producers := map[int64]bool{}
+	for b, err := range batch.Split(l.records) {
+		if err == nil && b.Transactional() && !b.Control() && b.Count > 0 {
+			producers[b.ProducerID] = true
+		}
+	}
+	return producers
 }
 
 // note adds an abort whose transaction was still open just before an offset. An accepted loss may have given it an
