@@ -6,8 +6,6 @@ package simulation
 import (
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -16,6 +14,7 @@ import (
 	admin "github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
+	owner "github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -113,7 +112,7 @@ func TestAbortOutlastsTheFillingOfAGapBeforeItsMarker(t *testing.T) {
 // Only the first of those, which the WAL has supplied, shows that the transaction at offset 1 is aborted.
 func (w *world) recoverAbortInOneSnapshot(a *machine) *partition {
 	p, pr := w.createOn("t", settings{"diskless.enable": "true"}, a), w.patientProducer()
-	w.produce(p, "{}")
+	w.produce(p, `{"deleted":true}`)
 	pr.begin(false, p)
 	w.produce(p, `{"deleted":true,"first corrupt":1}`, `{"deleted":true}`, `{"second corrupt":1}`)
 	w.endAt(p, pr, false, 5)
@@ -168,7 +167,7 @@ func TestDropRuleKeepsAnAbortWhoseMarkerFollowsIt(t *testing.T) {
 		p := w.recoverAbortInOneSnapshot(a)
 		checked(w.admin().ResumeDeletion(w.ctx, admin.ResumeDeletion{All: true}))(w)
 		w.dropDeleted(a, p)
-		w.wantCommitted(0, 4, 6)
+		w.wantCommitted(4, 6)
 	})
 }
 
@@ -284,33 +283,30 @@ func TestRecoverRegeneratesTheLastMetadataWithAnAbort(t *testing.T) {
 	})
 }
 
-// The accepted loss of offset 2 becomes an abort marker, but the transaction continues until its own at offset 5.
+// The accepted loss of offset 2 becomes an abort marker, but the transaction continues until its own at offset 4. A
+// consumer forgets an aborted transaction at the first marker, so it must be told about two.
 func TestTransactionWithTwoAbortMarkersStaysHidden(t *testing.T) {
-	for name, rewrite := range map[string]func(w *world, a *machine, p *partition){
-		"rule":  (*world).dropDeleted,
-		"merge": func(w *world, a *machine, p *partition) { (&markerStory{world: w, leader: a, log: p}).merge() },
-	} {
-		t.Run(name, func(t *testing.T) {
-			directed(t, func(w *world, a, _, _ *machine) {
-				p, pr := w.beginAtOffset1(false, a)
-				a.rollOwn()
-				w.produce(p, "lost")
-				a.rollOwn()
-				pr.begin(false, p)
-				w.produce(p, `{"deleted":true}`)
-				w.endAt(p, pr, false, 5)
-				w.produce(p, "v6")
-				w.uploadAll(p, 7)
-				w.loseSegment(w.rowEndingAt(p, 3))
-				w.loseMetadata(p, 2)
-				w.wantGapsAfterRebuild("[{2 3}]")
-				w.passStatus(func(string) bool { return true })
-				checked(w.admin().ResumeDeletion(w.ctx, admin.ResumeDeletion{All: true}))(w)
-				rewrite(w, a, p)
-				shown := w.committedKeys("t")
-				delete(shown, 4)
-				w.equal(slices.Sorted(maps.Keys(shown)), []tiers.Offset{0, 6})
-			})
+	directed(t, func(w *world, a, _, _ *machine) {
+		p, pr := w.beginAtOffset1(false, a)
+		a.rollOwn()
+		w.produce(p, "lost")
+		a.rollOwn()
+		pr.begin(false, p)
+		w.endAt(p, pr, false, 4)
+		w.uploadAll(p, 5)
+		w.loseSegment(w.rowEndingAt(p, 3))
+		w.loseMetadata(p, 2)
+		w.wantGapsAfterRebuild("[{2 3}]")
+		w.passStatus(func(string) bool { return true })
+		checked(w.admin().ResumeDeletion(w.ctx, admin.ResumeDeletion{All: true}))(w)
+		s := &markerStory{world: w, leader: a, log: p}
+		s.merge()
+		s.read(owner.ReadRequest{Isolation: owner.ReadCommitted}, func(_ batch.Batch, res owner.ReadResult) {
+			var named []tiers.Offset
+			for _, t := range res.Aborted {
+				named = append(named, t.First, t.Last)
+			}
+			w.equal(named, []tiers.Offset{1, 2, 3, 4})
 		})
-	}
+	})
 }
